@@ -93,6 +93,7 @@ const levels = {
   hookStatus: 9, // A node answers the calls that wait for its hooks or its map, and reports its warnings.
   keyedCalls: 9, // A call to an owner carries its key and waits there, and a reply can carry an error's code.
   loadMarkers: 9, // A partition holds a reserved record until `onOwn` has loaded it.
+  queryCosts: 9, // `cache.sample` can ask for the time that query caches have avoided, their costs and their advice.
   tokenBases: 9, // The map has a base, by which versions and fencing tokens exceed those of earlier clusters.
   triggerChecks: 9, // Every reading of the change log also notices a table that has lost its triggers.
   turns: 9, // A key's owner grants turns to the updates that contend for it.

@@ -1,9 +1,10 @@
 /** Matches the option `tables` with the catalog: which reads can be cached, and with which tags. */
-import { RingcacheError } from "../base/errors.ts";
+import type { RingcacheError } from "../base/errors.ts";
 import { unrestorableTag } from "../engine/keyspace/unrestorable-tag.ts";
 import type { CatalogColumn, CatalogTable } from "./catalog-sql.ts";
 import { hashesOf, type Normalize, normalizerOf } from "./column-values.ts";
 import type { Read } from "./reads.ts";
+import { needsTriggers, notWatched, type Refusal, refusalError, withInstall } from "./refusals.ts";
 import { isAuto, isExcepted, type TableChoice, type WatchedTable, watchedTableOf } from "./tables.ts";
 import type { Tags } from "./tags.ts";
 
@@ -11,7 +12,7 @@ import type { Tags } from "./tags.ts";
 export interface Gap {
   readonly table: string;
   readonly column: string | undefined;
-  readonly error: RingcacheError;
+  readonly error: RingcacheError & Refusal;
   /** What fixes the problem: `install()`, a migration that creates the table or column, or other options. */
   readonly remedy: "install" | "migration" | "options";
 }
@@ -22,17 +23,6 @@ export interface CoveredTable {
   readonly catalog: CatalogTable;
   /** The watched columns, by their names in `reads`. */
   readonly columns: Map<string, { readonly name: string; readonly normalize: Normalize }>;
-}
-
-export const runInstall = "run install(), or installSql() in a migration";
-
-export function notWatched(name: string): string {
-  return `${name} is not a watched table`;
-}
-
-/** Whether triggers might remove this reason not to cache. */
-export function lacksTriggers(reason: string): boolean {
-  return reason.endsWith(notWatched("")) || reason.endsWith(runInstall);
 }
 
 const obstacles: Readonly<Record<NonNullable<CatalogTable["obstacle"]>, string>> = {
@@ -59,7 +49,7 @@ const tagsMax = 54;
 export class Coverage {
   readonly gaps: Gap[] = [];
   /** Problems that don't prevent caching. */
-  readonly warnings: string[] = [];
+  readonly warnings: Refusal[] = [];
   /** The tables found after the first schema of the search path, which a new table in an earlier schema could shadow. */
   readonly shadowable: string[] = [];
   /** The watched tables that exist and are supported, by their names in a {@link Read}. */
@@ -69,12 +59,14 @@ export class Coverage {
     for (const [key, table, found] of tablesOf(choice, catalog)) {
       if (found === undefined)
         this.#addGap(
-          `the table ${table.sqlName} doesn't exist: check its schema and letter case, and that the role has USAGE on the schema. If a migration will create it, run install() after that`,
+          {
+            message: `the table ${table.sqlName} doesn't exist: check its schema and letter case, and that the role has USAGE on the schema. If a migration will create it, run install() after that`,
+          },
           key,
           undefined,
           true,
         );
-      else if (found.obstacle !== null) this.#addGap(`${found.name} ${obstacleOf(found)}`, key);
+      else if (found.obstacle !== null) this.#addGap({ message: `${found.name} ${obstacleOf(found)}` }, key);
       else this.#addTable(key, table, found);
     }
   }
@@ -85,7 +77,7 @@ export class Coverage {
         return gap;
     const table = reads.find((read) => !this.tables.has(read.table))?.table;
     if (table === undefined) return undefined;
-    const error = new RingcacheError("DATABASE_REFUSED", notWatched(table));
+    const error = refusalError("DATABASE_REFUSED", notWatched(table));
     return { table, column: undefined, error, remedy: "install" };
   }
 
@@ -107,12 +99,14 @@ export class Coverage {
     if (!table.hasSchema && !found.is_in_first_schema) this.shadowable.push(found.name);
     if (found.untracked !== null)
       this.#addGap(
-        `a trigger on ${found.untracked} is missing, outdated, disabled or not ENABLE ALWAYS: ${runInstall}`,
+        withInstall(`a trigger on ${found.untracked} is missing, outdated, disabled or not ENABLE ALWAYS`),
         key,
       );
     if (found.missing_column !== null)
       this.warnings.push(
-        `Every write to ${found.name} invalidates all its results, because its triggers watch the column "${found.missing_column}", which no longer exists: ${runInstall}`,
+        withInstall(
+          `Every write to ${found.name} invalidates all its results, because its triggers watch the column "${found.missing_column}", which no longer exists`,
+        ),
       );
     const columns: CoveredTable["columns"] = new Map();
     for (const [columnKey, name] of table.columns ?? loggedColumnsOf(found)) {
@@ -122,7 +116,7 @@ export class Coverage {
         columns.set(columnKey, { name, normalize: normalizerOf(column!.output, column!.labels)! });
       else
         this.#addGap(
-          `the column "${name}" of ${found.name} ${problem}`,
+          { ...problem, message: `the column "${name}" of ${found.name} ${problem.message}` },
           key,
           columnKey,
           column === undefined,
@@ -131,9 +125,9 @@ export class Coverage {
     this.tables.set(key, { key, catalog: found, columns });
   }
 
-  #addGap(message: string, table: string, column?: string, isMissing = false): void {
-    const error = new RingcacheError("DATABASE_REFUSED", message);
-    const remedy = isMissing ? "migration" : message.endsWith(runInstall) ? "install" : "options";
+  #addGap(refusal: Refusal, table: string, column?: string, isMissing = false): void {
+    const error = refusalError("DATABASE_REFUSED", refusal);
+    const remedy = isMissing ? "migration" : needsTriggers(refusal) ? "install" : "options";
     this.gaps.push({ table, column, error, remedy });
   }
 }
@@ -161,21 +155,26 @@ function loggedColumnsOf(table: CatalogTable): [string, string][] {
 }
 
 /** Whether the table's triggers could log a column whose values are selective. */
-export function isWorthWatching(column: CatalogColumn, table: CatalogTable): boolean {
-  return (
-    !/^(bool|enum)/.test(column.output) && problemOf({ ...column, is_logged: true }, table) === undefined
-  );
+export function isWorthWatching(column: CatalogColumn): boolean {
+  return !/^(bool|enum)/.test(column.output) && whyUnwatchable(column) === undefined;
 }
 
-function problemOf(column: CatalogColumn | undefined, { untracked }: CatalogTable): string | undefined {
-  if (column === undefined) return "doesn't exist: use its name in the database, with the same letter case";
+function problemOf(column: CatalogColumn | undefined, { untracked }: CatalogTable): Refusal | undefined {
+  const message = column
+    ? whyUnwatchable(column)
+    : "doesn't exist: use its name in the database, with the same letter case";
+  if (message !== undefined) return { message };
+  return column!.is_logged || untracked !== null ? undefined : withInstall("is not watched by its triggers");
+}
+
+function whyUnwatchable(column: CatalogColumn): string | undefined {
   const remedy = "watch an integer, text, UUID, boolean or enum column, or read the whole table";
   if (normalizerOf(column.output, column.labels) === undefined)
     return `has the type ${column.type}, whose equal values can have different text: ${remedy}`;
   if (!column.is_deterministic) return `has a nondeterministic collation: ${remedy}`;
-  if (column.is_virtual)
-    return "is virtual, so triggers can't read it: make it STORED, or read the whole table";
-  return column.is_logged || untracked !== null ? undefined : `is not watched by its triggers: ${runInstall}`;
+  return column.is_virtual
+    ? "is virtual, so triggers can't read it: make it STORED, or read the whole table"
+    : undefined;
 }
 
 function hashesIn(table: CoveredTable, reads: readonly Read[], countMax: number): string[] | undefined {

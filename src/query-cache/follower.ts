@@ -6,11 +6,12 @@ import type { QueryBackend } from "../library/query-backend.ts";
 import { CatalogCheck } from "./catalog-check.ts";
 import type { ChangeLog, LogReading } from "./change-log.ts";
 import { shortHash } from "./column-values.ts";
-import { Coverage, runInstall } from "./coverage.ts";
+import { Coverage } from "./coverage.ts";
 import { type Advance, advance, type Cursor, tablesAfterGap } from "./cursor.ts";
 import type { CatchUps } from "./freshness.ts";
 import type { Objects } from "./objects.ts";
 import type { QueryWarnings } from "./query-warnings.ts";
+import { refusalError, withInstall } from "./refusals.ts";
 import type { Signals } from "./signals.ts";
 import type { TableChoice } from "./tables.ts";
 import { Tags } from "./tags.ts";
@@ -30,6 +31,9 @@ export interface Position {
   invalidate(changes: Omit<Advance, "next">, tags: Tags): Promise<void>;
   store(generation: string, cursor: Cursor): Promise<void>;
 }
+
+/** A reading that has been applied, and after which only a new row in the log can mean a change of rows. */
+export type Followed = Pick<LogReading, "head" | "snapshot">;
 
 export interface FollowerParts {
   readonly backend: QueryBackend<Cache>;
@@ -52,11 +56,13 @@ export function cursorKeyOf(generation: string): string {
 export class Follower implements CatchUps<CatchUpState | RingcacheError> {
   invalidations = 0;
   resets = 0;
+  followed: Followed | undefined;
   /** Called with each reading that has been applied, and the cursor from which it was read. */
   onReading: (reading: LogReading, cursor: Cursor | undefined) => void = () => {};
   readonly #parts: FollowerParts;
   readonly #position: Position;
   #generation: string | undefined;
+  #isQuiet = false;
   /** The last complete catch-up. */
   #last: { readonly check: CatalogCheck; readonly tags: Tags } | undefined;
 
@@ -75,8 +81,7 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
     // Writers must be listed before the invalidation, which then covers any that have ended since the reading.
     const writers = await log.writersOf(tablesAfterGap(cursor, reading), reading.snapshot);
     const { next, ...changes } = advance(cursor, reading, writers, tags, isSync);
-    await this.#invalidate(changes, tags);
-    this.onReading(reading, cursor);
+    await this.#apply(changes, tags, reading, cursor, next);
     this.#parts.installer?.follow(reading.fingerprint);
     if (changes.invalidated[0] === tags.everything) this.resets++;
     if (next !== undefined) await this.#position.store(reading.head.generation, next);
@@ -96,11 +101,13 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
 
   async confirm(): Promise<number | undefined> {
     const check = this.#last?.check;
-    const repeatedAtMs = await check?.repeatedAtMs();
+    // While nothing commits, the others' checks aren't needed.
+    const repeatedAtMs = this.#isQuiet ? undefined : await check?.repeatedAtMs();
     const reading = await this.#followRows(false);
     if (reading === undefined || check !== this.#last?.check) return undefined;
     // No transaction has committed since the check.
-    if (reading.snapshot === check!.reading.snapshot) return 0;
+    this.#isQuiet = reading.snapshot === check!.reading.snapshot;
+    if (this.#isQuiet) return 0;
     return repeatedAtMs !== undefined && repeatedAtMs <= reading.at_ms
       ? reading.at_ms - repeatedAtMs
       : undefined;
@@ -117,25 +124,31 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
     if (reading === undefined) return undefined;
     const { next, ...changes } = advance(cursor, reading, [], tags, isSync);
     if (changes.isCatalogChanged) return undefined;
-    await this.#invalidate(changes, tags);
-    this.onReading(reading, cursor);
+    await this.#apply(changes, tags, reading, cursor, next);
     if (next !== undefined) this.#position.store(generation, next).catch(() => {});
     return reading;
   }
 
   async #withoutLog(isSync: boolean): Promise<RingcacheError> {
+    this.followed = undefined;
     const tags = new Tags(this.#parts.signals.database!, this.#parts.objects.schema);
     if (isSync)
       await this.#position.invalidate({ invalidated: [tags.everything], isCatalogChanged: false }, tags);
-    return new RingcacheError(
-      "DATABASE_REFUSED",
-      `the change log and its triggers are not installed: ${runInstall}`,
-    );
+    return refusalError("DATABASE_REFUSED", withInstall("the change log and its triggers are not installed"));
   }
 
-  async #invalidate(changes: Omit<Advance, "next">, tags: Tags): Promise<void> {
+  async #apply(
+    changes: Omit<Advance, "next">,
+    tags: Tags,
+    reading: LogReading,
+    cursor: Cursor | undefined,
+    next = cursor,
+  ): Promise<void> {
     await this.#position.invalidate(changes, tags);
     this.invalidations += changes.invalidated.length;
+    // The end of a listed writer invalidates its table without a row.
+    this.followed = next?.writers.length === 0 ? reading : undefined;
+    this.onReading(reading, cursor);
   }
 
   /** Reads the cursor, then the log. Repeats once if the log has a new generation, because each has its own cursor. */
@@ -151,7 +164,9 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
   /** Processes share results only if they follow the same log with the same cursor, and their table names mean the same. */
   #stateOf(reading: LogReading, tags: Tags): CatchUpState {
     const coverage = new Coverage(this.#parts.tables, reading.tables);
-    for (const problem of coverage.warnings) this.#parts.warnings.degraded(problem);
+    const { warnings } = this.#parts;
+    for (const problem of coverage.warnings)
+      if (!warnings.isExpected(problem)) warnings.degraded(problem.message);
     const identity = [
       cursorKeyOf(reading.head.generation),
       this.#parts.backend.host.handle.facts.clusterId,

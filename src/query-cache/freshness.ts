@@ -42,8 +42,8 @@ export class Freshness<State> {
   state: State | undefined;
   /** Set if the latest catch-up has failed or is overdue. */
   failure: RingcacheError | undefined;
-  /** Called with the duration of each catch-up that a read has asked for ahead of the schedule. */
-  onDemand: (kind: Changed, durationMs: number) => void = () => {};
+  /** Called with the duration of each catch-up that a read has started. */
+  onCatchUp: (kind: Changed | "scheduled", durationMs: number) => void = () => {};
   readonly #catchUps: CatchUps<State>;
   readonly #watcher: Watcher;
   readonly #runtime: Runtime;
@@ -80,7 +80,7 @@ export class Freshness<State> {
     if (nowMs >= this.#refreshAtMs && this.#running === undefined) {
       // A failure from before an idle period says nothing about the present.
       if (nowMs > this.#refreshAtMs + waitMsMax) this.failure = undefined;
-      void this.#start(false);
+      this.#reportDuration("scheduled", this.#start(false));
     }
     // The monotonic clock stands still while the machine sleeps, so after that, earlier catch-ups prove nothing.
     if (!this.#resumes.trustsLeases(nowMs)) return nowMs;
@@ -192,9 +192,9 @@ export class Freshness<State> {
     return raceTimeout<RingcacheError | undefined>(this.#runtime, outcome, leftMs, () => slowError);
   }
 
-  #reportDuration(kind: Changed, catchUp: Promise<unknown>): void {
+  #reportDuration(kind: Changed | "scheduled", catchUp: Promise<unknown>): void {
     const startMs = this.#runtime.monotonicMs();
-    const report = (): void => this.onDemand(kind, this.#runtime.monotonicMs() - startMs);
+    const report = (): void => this.onCatchUp(kind, this.#runtime.monotonicMs() - startMs);
     catchUp.then(report, report);
   }
 

@@ -59,6 +59,12 @@ export class Objects {
     this.pruneLock = `'pg_class'::regclass::int, '${this.log}'::regclass::int`;
   }
 
+  /** An SQL condition that raises no error if the log is missing or hidden. */
+  mayUseLog(privilege: "SELECT" | "INSERT"): string {
+    return `CASE WHEN pg_catalog.has_schema_privilege(pg_catalog.to_regnamespace('"${this.schema}"'), 'USAGE')
+      THEN pg_catalog.has_table_privilege(pg_catalog.to_regclass('${this.log}'), '${privilege}') END`;
+  }
+
   /**
    * The log has one row per statement, where NULL `hashes` mean all rows. The *head* row (`xid` 0) is in the same table so
    * that emptying the log is noticed. The table is unlogged, which saves WAL and keeps it out of publications.
@@ -74,7 +80,7 @@ export class Objects {
   /**
    * The prune function deletes only rows visible in the head's snapshot `pruned`, which was `pending` for a retention
    * period, and returns whether more are left. It replaces a head with another origin, which starts a new generation.
-   * A batch resumes at `next_xid`, because the index keeps the deleted rows while any older transaction is open.
+   * It spares the ledger's rows (`xid` 1). A batch resumes at `next_xid`, because the index keeps the deleted rows while any older transaction is open.
    *
    * Under REPEATABLE READ, the head may be outdated, and deleting it then fails. A missing head gives no such protection,
    * so a trigger only adds an empty one. A second head makes readers start a new generation.
@@ -107,7 +113,7 @@ export class Objects {
       END IF;
       pruned := state->>'pruned';
       WITH batch AS (DELETE FROM ${log} WHERE ctid = ANY (ARRAY(SELECT ctid FROM ${log}
-        WHERE xid >= coalesce(state->>'next_xid', '1')::xid8 AND xid < pg_snapshot_xmax(pruned) AND pg_visible_in_snapshot(xid, pruned)
+        WHERE xid >= coalesce(state->>'next_xid', '2')::xid8 AND xid < pg_snapshot_xmax(pruned) AND pg_visible_in_snapshot(xid, pruned)
         ORDER BY xid LIMIT rows_max)) RETURNING xid)
       SELECT count(*), max(xid::text::numeric) INTO deleted, last_xid FROM batch;
       state := state || jsonb_strip_nulls(jsonb_build_object('next_xid', last_xid, 'is_abandoned', pg_trigger_depth() > 0 AND deleted = rows_max));

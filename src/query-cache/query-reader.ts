@@ -7,12 +7,12 @@ import { timeoutMsOf, unlessAborted } from "../library/options/calls.ts";
 import type { LoadOptions } from "../library/options/load-options.ts";
 import type { QueryBackend, QueryResults } from "../library/query-backend.ts";
 import { tagsMax } from "../storage/extension.ts";
-import { lacksTriggers } from "./coverage.ts";
 import { FactoryReads, Seen } from "./factory-reads.ts";
 import type { CatchUpState } from "./follower.ts";
 import type { Freshness } from "./freshness.ts";
 import type { QueryWarnings } from "./query-warnings.ts";
 import type { Read } from "./reads.ts";
+import { needsTriggers, type Refusal } from "./refusals.ts";
 import { alterationOf } from "./round-trip.ts";
 import type { StrandedWriters } from "./stranded-writers.ts";
 
@@ -30,8 +30,8 @@ export class QueryReader {
   readonly factories: FactoryReads;
   /** Called before each factory whose result will be stored. */
   onLoad: () => void = () => {};
-  /** The tables that `reads` has named, by their keys in the coverage. */
-  readonly namedTables = new Set<string>();
+  /** The qualified names of the tables on which results have depended. */
+  readonly neededTables = new Set<string>();
   /** Set with `tables: "auto"`. Called for a table that may lack triggers, and that `reads` names or only a factory's statement. */
   onUnwatched: ((sqlName: string, isInReads: boolean) => void) | undefined;
   readonly #runtime: Runtime;
@@ -105,13 +105,17 @@ export class QueryReader {
     if (state instanceof Error) return this.#bypass(state, query);
     const gap = state.coverage.gapIn(query.reads);
     if (gap !== undefined) return this.#bypass(gap.error, query, `Queries of ${gap.table}`);
-    for (const { table } of query.reads) this.namedTables.add(table);
+    this.#recordNeeds(query.reads, state);
     const results = this.#resultsOf(state, query);
     return results.getOrSet(
       query.key,
       (context) => this.#load(state, results, query, context),
       query.options,
     );
+  }
+
+  #recordNeeds(reads: readonly Read[], { coverage }: Pick<CatchUpState, "coverage">): void {
+    for (const { table } of reads) this.neededTables.add(coverage.tables.get(table)!.catalog.name);
   }
 
   #resultsOf(state: CatchUpState | RingcacheError | undefined, { backend }: Query): QueryResults {
@@ -136,7 +140,9 @@ export class QueryReader {
       const problem =
         alteration === undefined
           ? this.#addTags(state, query, seen, context)
-          : `${alteration}. Return plain data, such as the rows alone, or give the cache a serializer that preserves it`;
+          : {
+              message: `${alteration}. Return plain data, such as the rows alone, or give the cache a serializer that preserves it`,
+            };
       if (problem === undefined) return value;
       this.#warnings.bypassed(problem, "Some queries");
       return context.skip(value);
@@ -151,13 +157,14 @@ export class QueryReader {
     query: Query,
     seen: Seen,
     context: FactoryContext<unknown>,
-  ): string | undefined {
+  ): Refusal | undefined {
     const { reads, unwatched } = this.factories.complete(query.reads, seen, coverage);
     const gap = coverage.gapIn(reads);
     if (gap !== undefined) {
       this.onUnwatched?.(gap.table, false);
-      return gap.error.message;
+      return gap.error;
     }
+    this.#recordNeeds(reads, { coverage });
     const extra = [...seen.nestedTags];
     for (const sqlName of unwatched) this.onUnwatched?.(sqlName, false);
     // New triggers invalidate this tag, so the result is loaded again once the table is watched.
@@ -167,7 +174,7 @@ export class QueryReader {
     const otherCount = (query.options.tags?.length ?? 0) + ownCount + extra.length;
     const all = extra.concat(coverage.tagsOf(reads, tags, otherCount));
     if (isExtended && all.length - extra.length + otherCount > tagsMax)
-      return "a result depends on too many tables and tags, including those of its nested calls";
+      return { message: "a result depends on too many tables and tags, including those of its nested calls" };
     for (const tag of all) context.tags(tag);
     return undefined;
   }
@@ -176,8 +183,8 @@ export class QueryReader {
     const { key, factory, options } = query;
     const uncached = this.#resultsOf(why, query);
     if (why.code === "CLOSED") throw why;
-    this.#warnings.bypassed(why.message, subject);
-    if (lacksTriggers(why.message)) for (const read of query.reads) this.onUnwatched?.(read.table, true);
+    this.#warnings.bypassed(why, subject);
+    if (needsTriggers(why)) for (const read of query.reads) this.onUnwatched?.(read.table, true);
     // Callers that share a load get serialized copies, so a value that serialization would alter isn't shared.
     const unaltered: Factory<unknown> = async (context) => {
       const value = await factory(context);

@@ -1,14 +1,10 @@
 /** Reports a query cache's problems, each at most once a minute. Without a logger, each becomes one process warning. */
-import { stillJoining } from "../library/node/joining.ts";
 import type { Host } from "../library/requests/host.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
-import { lacksTriggers } from "./coverage.ts";
-import { anotherIsJoining } from "./stranded-writers.ts";
+import { needsTriggers, type Refusal } from "./refusals.ts";
 
 const logEveryMs = 60_000;
 const reasonsMax = 100;
-
-export const changingDefinitions = "functions, types or roles are being changed";
 
 export class QueryWarnings {
   bypassedReads = 0;
@@ -24,16 +20,19 @@ export class QueryWarnings {
   }
 
   /** Whether a problem is normal while triggers are installed automatically. The installer and a failed join report their own. */
-  isExpected(problem: string): boolean {
-    if (problem.endsWith(anotherIsJoining)) return true;
-    if (!this.#isAuto) return false;
-    return lacksTriggers(problem) || problem.endsWith(changingDefinitions) || problem.endsWith(stillJoining);
+  isExpected(problem: Refusal): boolean {
+    if (problem.refusal === "anotherIsJoining") return true;
+    const isStillJoining = "isStillJoining" in problem && problem.isStillJoining === true;
+    return (
+      this.#isAuto && (needsTriggers(problem) || problem.refusal === "changingDefinitions" || isStillJoining)
+    );
   }
 
   /** Counts a read that doesn't use the cache. `subject` names the queries that the reason affects. */
-  bypassed(reason: string, subject?: string): void {
+  bypassed(reason: Refusal, subject?: string): void {
     this.bypassedReads++;
-    this.#warn({ event: "queries-bypassed", error: reason }, bypassWarning(reason, subject));
+    if (this.isExpected(reason)) return;
+    this.#warn({ event: "queries-bypassed", error: reason.message }, bypassWarning(reason, subject));
   }
 
   /** Reports a problem that doesn't prevent caching. */
@@ -42,7 +41,6 @@ export class QueryWarnings {
   }
 
   #warn(fields: { event: "queries-bypassed" | "queries-degraded"; error: string }, message: string): void {
-    if (this.isExpected(fields.error)) return;
     const { log, runtime } = this.#host.handle;
     const [nowMs, lastMs] = [runtime.monotonicMs(), this.#loggedAtMs.get(fields.error)];
     if (lastMs === undefined ? !this.#makeRoom(nowMs) : nowMs - lastMs < logEveryMs) return;
@@ -59,6 +57,6 @@ export class QueryWarnings {
   }
 }
 
-export function bypassWarning(reason: string, subject = "Queries"): string {
-  return `${subject} run without the cache: ${reason}`;
+export function bypassWarning({ message }: Refusal, subject = "Queries"): string {
+  return `${subject} run without the cache: ${message}`;
 }

@@ -1,13 +1,15 @@
 /** Keeps a process from using its results while another instance is running that can't signal its writes. */
 import { RingcacheError } from "../base/errors.ts";
 import type { Host } from "../library/requests/host.ts";
+import { refusalError } from "./refusals.ts";
 
 /** A refused node has no record between its attempts to join. */
 const lingerMs = 5_000;
 
-export const anotherIsJoining = "another instance is joining, and can't signal its writes yet";
-
-const joiningError = new RingcacheError("NOT_READY", anotherIsJoining);
+const joiningError = refusalError("NOT_READY", {
+  message: "another instance is joining, and can't signal its writes yet",
+  refusal: "anotherIsJoining",
+});
 
 export class StrandedWriters {
   readonly #host: Host;

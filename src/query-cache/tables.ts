@@ -29,6 +29,12 @@ export interface TableName {
   readonly relation: string;
 }
 
+/** A table as the catalog has it. `name` has the schema, and quotes where necessary. */
+export interface QualifiedName extends TableName {
+  readonly name: string;
+  readonly schema: string;
+}
+
 /** The option `tables: "auto"`, which watches every table with triggers. */
 export interface AutoTables {
   readonly except: readonly TableName[];

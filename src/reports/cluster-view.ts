@@ -68,6 +68,8 @@ interface SampleRequest {
   readonly statements?: boolean;
   /** Asks for the query caches' warnings, and with `usage` for all their figures. Sent with `Feature.queryReports`. */
   readonly queries?: boolean;
+  /** Asks for the avoided time and the costs among those figures. Sent with `Feature.queryCosts`. */
+  readonly costs?: boolean;
   /** Asks for the current warnings. Releases before 0.4.0 ignore it. */
   readonly standing?: boolean;
 }
@@ -173,6 +175,7 @@ export class ClusterView {
       usage: true,
       ...(supports(ring.featureLevel, Feature.statementReports) && { statements: true }),
       ...(supports(ring.featureLevel, Feature.queryReports) && { queries: true }),
+      ...(supports(ring.featureLevel, Feature.queryCosts) && { costs: true }),
     };
     this.#summing ??= poll<SampleAnswer>(ring, { method: sampleMethod, payload }, nodesOf(ring)).then(
       (answers) => {
@@ -420,8 +423,11 @@ export class ClusterView {
   }
 }
 
-function queryPartOf({ queries, usage }: SampleRequest, statuses: readonly QueryCacheStatus[]): QueryAnswer {
-  if (queries) return usage ? queryAnswer(statuses) : queryWarningsAnswer(statuses);
+function queryPartOf(
+  { queries, usage, costs }: SampleRequest,
+  statuses: readonly QueryCacheStatus[],
+): QueryAnswer {
+  if (queries) return usage ? queryAnswer(statuses, costs === true) : queryWarningsAnswer(statuses);
   return { statements: busiestStatements(statuses).map(({ misses: _, ...statement }) => statement) };
 }
 

@@ -12,7 +12,7 @@ function attached(tables: TableStatus[], more: Partial<QueryCacheStatus> = {}): 
 }
 
 function reportOf(byNode: Record<string, QueryCacheStatus[]>) {
-  return queryReport(new Map(Object.entries(byNode).map(([node, all]) => [node, queryAnswer(all)])));
+  return queryReport(new Map(Object.entries(byNode).map(([node, all]) => [node, queryAnswer(all, true)])));
 }
 
 test("hits and times add up over processes, but writes and triggers count once per database and table", () => {
@@ -21,19 +21,37 @@ test("hits and times add up over processes, but writes and triggers count once p
   expect(reportOf({ a: [attached([younger])], b: [attached([products]), other], c: [] })).toEqual({
     ...{ processes: 2, calls: 24, hits: 18, hit_rate: 0.75, net_saved_ms: 230, warnings: [] },
     time: { saved_ms: 300, miss_ms: 21, trigger_ms: 40, wait_ms: 9 },
+    avoided: { statements: 18, database_ms: 300 },
+    costs: { interception_ms: 21, trigger_ms: 40, signal_ms: 9, catch_up_ms: 0 },
     tables: [
-      { ...products, database: "shop", hits: 12, net_saved_ms: 160 },
-      { ...products, database: "archive" },
+      { ...products, database: "shop", hits: 12, net_saved_ms: 160, avoided_ms: 180, cost_ms: 20 },
+      { ...products, database: "archive", avoided_ms: 90, cost_ms: 20 },
     ],
   });
+});
+
+test("a process's advice against the query cache is shown only if the cluster's costs are higher, and is sent only on request", () => {
+  const costs = { interception_ms: 30, trigger_ms: 20, signal_ms: 2, catch_up_ms: 8 };
+  const tables = [{ ...products, avoided_ms: 5, cost_ms: 25 }];
+  const withAvoided = (database_ms: number, advice?: string) => [
+    attached(tables, { avoided: { statements: 6, database_ms }, costs, ...(advice && { advice }) }),
+  ];
+  const losing = { a: withAvoided(5, "remove it"), b: withAvoided(90) };
+  expect(reportOf(losing)).toMatchObject({
+    avoided: { statements: 12, database_ms: 95 },
+    costs: { interception_ms: 60, trigger_ms: 20, signal_ms: 4, catch_up_ms: 16 },
+    advice: "remove it",
+    tables: [{ avoided_ms: 10, cost_ms: 30 }],
+  });
+  expect(reportOf({ ...losing, b: withAvoided(96) })!.advice).toBeUndefined();
+  expect(queryAnswer(losing.a, false)).toEqual(queryAnswer([attached([products])], false));
 });
 
 test("a process's advice against a table is shown only if the table costs the whole cluster time", () => {
   const advice = advisorOf({
     tables: new Map(),
     installer: undefined,
-    reader: { namedTables: new Set() },
-    freshness: { state: undefined },
+    reader: { neededTables: new Set(), isUsed: false },
   }).toUnwatch(products.table);
   const writer = attached([{ ...products, hits: 0, net_saved_ms: -25, advice }]);
   const adviceWith = (reader: TableStatus) =>

@@ -1,5 +1,10 @@
 /** The figures of the applications' query caches, merged over all processes. */
-import type { QueryCacheStatus, StatementStatus, TableStatus } from "../telemetry/metrics/query-metrics.ts";
+import {
+  costMsOf,
+  type QueryCacheStatus,
+  type StatementStatus,
+  type TableStatus,
+} from "../telemetry/metrics/query-metrics.ts";
 import { mergeQueryWarnings, type QueryWarningsAnswer } from "./cluster-warnings.ts";
 
 const statementsMax = 50;
@@ -14,6 +19,8 @@ const costAdvice = "its writes cost more";
 
 export interface TableReport extends TableStatus {
   readonly database: string;
+  readonly avoided_ms: number;
+  readonly cost_ms: number;
 }
 
 /** The fields that {@link QueryCacheStatus} also has mean the same here. */
@@ -23,6 +30,9 @@ export interface QueryReport {
   readonly calls: number;
   readonly hits: number;
   readonly hit_rate: number;
+  readonly avoided: NonNullable<QueryCacheStatus["avoided"]>;
+  readonly costs: NonNullable<QueryCacheStatus["costs"]>;
+  readonly advice?: string;
   readonly net_saved_ms: number;
   readonly time: NonNullable<QueryCacheStatus["time"]>;
   readonly warnings: readonly string[];
@@ -33,7 +43,10 @@ export interface QueryReport {
 export interface QueryAnswer extends QueryWarningsAnswer {
   readonly statements?: readonly StatementStatus[];
   /** The attached query caches. */
-  readonly queryCaches?: readonly Pick<QueryCacheStatus, "database" | "attached" | "time" | "tables">[];
+  readonly queryCaches?: readonly Pick<
+    QueryCacheStatus,
+    "database" | "attached" | "time" | "tables" | "avoided" | "costs" | "advice"
+  >[];
 }
 
 /** A process's answer to a request for warnings. */
@@ -44,14 +57,23 @@ export function queryWarningsAnswer(statuses: readonly QueryCacheStatus[]): Quer
   return { queryWarnings: [...all.slice(0, warningsMax), ...more] };
 }
 
-/** A process's answer to a request for figures. */
-export function queryAnswer(statuses: readonly QueryCacheStatus[]): QueryAnswer {
+/** A process's answer to a request for figures. See `Feature.queryCosts`. */
+export function queryAnswer(statuses: readonly QueryCacheStatus[], withCosts: boolean): QueryAnswer {
   return {
     ...queryWarningsAnswer(statuses),
     statements: busiestStatements(statuses),
     queryCaches: statuses
       .filter(({ attached }) => attached !== undefined)
-      .map(({ database, attached, time, tables }) => ({ database, attached, time, tables })),
+      .map(({ database, attached, time, tables, avoided, costs, advice }) =>
+        withCosts
+          ? { database, attached, time, tables, avoided, costs, advice }
+          : {
+              database,
+              attached,
+              time,
+              tables: tables?.map(({ avoided_ms: _, cost_ms: __, ...row }) => row),
+            },
+      ),
   };
 }
 
@@ -61,7 +83,7 @@ export function queryReport(answers: ReadonlyMap<string, QueryAnswer>): QueryRep
   const caches = byProcess.flat();
   const warnings = mergeQueryWarnings(answers);
   if (caches.length + warnings.length === 0) return undefined;
-  const rows = caches.flatMap(({ database, tables = [] }) => tables.map((row) => ({ database, ...row })));
+  const rows = caches.flatMap(({ database, tables = [] }) => tables.map((row) => reportOf(database, row)));
   const tables = grouped(rows, ({ database, table }) => `${database} ${table}`).map(mergedTable);
   const calls = sum(caches, ({ attached }) => attached?.calls);
   const hits = sum(caches, ({ attached }) => attached?.hits);
@@ -80,6 +102,19 @@ export function queryReport(answers: ReadonlyMap<string, QueryAnswer>): QueryRep
     ),
     wait_ms: sum(caches, ({ time }) => time?.wait_ms),
   };
+  // An answer without costs has only the terms of `time`.
+  const avoided = {
+    statements: hits,
+    database_ms: sum(caches, (each) => each.avoided?.database_ms ?? each.time?.saved_ms),
+  };
+  const costs = {
+    interception_ms: sum(caches, (each) => each.costs?.interception_ms ?? each.time?.miss_ms),
+    trigger_ms: time.trigger_ms,
+    signal_ms: sum(caches, (each) => each.costs?.signal_ms ?? each.time?.wait_ms),
+    catch_up_ms: sum(caches, (each) => each.costs?.catch_up_ms),
+  };
+  const advice =
+    costMsOf(costs) > avoided.database_ms ? caches.find((each) => each.advice)?.advice : undefined;
   tables.sort(
     (a, b) =>
       Number(b.advice !== undefined) - Number(a.advice !== undefined) ||
@@ -90,6 +125,9 @@ export function queryReport(answers: ReadonlyMap<string, QueryAnswer>): QueryRep
     calls,
     hits,
     hit_rate: calls && hits / calls,
+    avoided,
+    costs,
+    ...(advice !== undefined && { advice }),
     net_saved_ms: rounded(time.saved_ms - time.miss_ms - time.trigger_ms - time.wait_ms),
     time,
     warnings,
@@ -97,19 +135,29 @@ export function queryReport(answers: ReadonlyMap<string, QueryAnswer>): QueryRep
   };
 }
 
+/** A row without costs has only their balance. */
+function reportOf(database: string, row: TableStatus): TableReport {
+  const ownMs = row.net_saved_ms + row.trigger_ms;
+  return { database, avoided_ms: Math.max(0, ownMs), cost_ms: Math.max(0, -ownMs) + row.trigger_ms, ...row };
+}
+
 /** Every process reads the same writes from the change log, so they and their triggers count only once. */
 function mergedTable(rows: readonly TableReport[]): TableReport {
   const trigger_ms = largest(rows, (row) => row.trigger_ms);
   const net_saved_ms = rounded(sum(rows, (row) => row.net_saved_ms + row.trigger_ms) - trigger_ms);
+  const avoided_ms = sum(rows, (row) => row.avoided_ms);
+  const cost_ms = rounded(sum(rows, (row) => row.cost_ms - row.trigger_ms) + trigger_ms);
   // A process that rarely reads a table sees only its costs, and would advise against caching it.
   const advice = rows
-    .filter((row) => row.advice !== undefined && (net_saved_ms < 0 || !row.advice.startsWith(costAdvice)))
+    .filter((row) => row.advice !== undefined && (cost_ms > avoided_ms || !row.advice.startsWith(costAdvice)))
     .sort((a, b) => b.hits - a.hits)[0]?.advice;
   return {
     database: rows[0]!.database,
     table: rows[0]!.table,
     hits: sum(rows, ({ hits }) => hits),
     writes: largest(rows, ({ writes }) => writes),
+    avoided_ms,
+    cost_ms,
     net_saved_ms,
     trigger_ms,
     ...(advice !== undefined && { advice }),

@@ -76,6 +76,25 @@ export async function openShop(server: PostgresServer, name = "app") {
   return { server, name, cache, warnings, urlFor, connect, sql, admin, open, queries: open() };
 }
 
+/** The tables with triggers. */
+export async function watched({ sql }: Shop): Promise<string[]> {
+  const rows = await sql(
+    "SELECT DISTINCT tgrelid::regclass::text AS name FROM pg_trigger WHERE tgname ~ '^ringcache' ORDER BY 1",
+  );
+  return rows.map(({ name }) => name);
+}
+
+export async function ledgerOf({ sql }: Shop) {
+  return (await sql(`SELECT head FROM ${log} WHERE xid = '1'`)).map(({ head }) => head);
+}
+
+/** Makes the ledger's rows and bans older. Only a process that starts afterwards takes the bans' new times. */
+export async function ageLedger({ sql }: Shop, ms: number): Promise<void> {
+  const older = (key: string, value: number) => (key === "at_ms" ? value - ms : value);
+  for (const { head } of await sql(`DELETE FROM ${log} WHERE xid = '1' RETURNING head`))
+    await sql(`INSERT INTO ${log} (xid, head) VALUES ('1', $$${JSON.stringify(head, older)}$$)`);
+}
+
 export const seven = { products: { id: 7 } };
 
 /** Reads the result that belongs to `reads`, and returns whether its factory ran. */

@@ -1,6 +1,11 @@
 /** An application with `--import ringcache/postgres/register`, whose triggers 0.8.0 has added, during its upgrade. */
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
+import { attach } from "../query-cache/attach/application.ts";
 import {
   nodesOf,
   projectOf,
@@ -9,7 +14,7 @@ import {
   withPool,
   writeAndFetch,
 } from "../query-cache/register/project.ts";
-import { useServer } from "../query-cache/shop.ts";
+import { ledgerOf, log, useServer, watched } from "../query-cache/shop.ts";
 import { ringcache } from "../support/processes/deployment.ts";
 import { password } from "../support/servers/postgres.ts";
 import { installBuild } from "../support/upstream.ts";
@@ -128,4 +133,63 @@ test("the objects that 0.8.0 has created for a member of the tables' owner stay 
   await expect.poll(grant).toEqual([]);
   for (const { url } of servers) await untilCached(asAdmin, () => priceAt(url));
   expect(servers.map(({ program }) => program.stderr)).toEqual(["", ""]);
+});
+
+test("triggers that 0.8.0 adds again stay until their ban has ended, and its prune function can't end a ban", async () => {
+  const shop = await empty();
+  await shop.sql("CREATE TABLE events (id serial PRIMARY KEY)");
+  const old = projectOf(shop);
+  installBuild(old.cwd, folderOf("9beead67"));
+  const counting = `setInterval(() => pool.query("SELECT count(*) FROM events").catch(() => {}), 100).unref();`;
+  const { url, program } = await old.serve(application + counting);
+  await expect.poll(() => watched(shop), { timeout: 30_000 }).toEqual(["events", "products"]);
+  const [{ prune }] = await shop.sql(
+    "SELECT pg_get_functiondef('ringcache.ringcache_prune'::regproc) AS prune",
+  );
+  const app = await attach(shop, { tables: "auto" });
+  await expect.poll(() => shop.sql(revisions), { timeout: 30_000 }).toEqual([{ revision: "1" }]);
+  const loseThreeWindows = async (): Promise<void> => {
+    for (let i = 0; i < 3; i++) {
+      await shop.sql("INSERT INTO events DEFAULT VALUES;".repeat(500));
+      await app.queries.sync().then(app.review);
+    }
+  };
+  const bans = async () => (await ledgerOf(shop)).map((row) => row.bans);
+  const ban = [{ "public.events": { at_ms: expect.any(Number), count: 0, cause: "removed" } }];
+  await loseThreeWindows();
+  await expect.poll(bans, { timeout: 30_000 }).toEqual(ban);
+  await expect.poll(() => watched(shop), { timeout: 30_000 }).toEqual(["events", "products"]);
+  // For one window, a removal also restarts every table's count.
+  await sleep(10_000);
+  await loseThreeWindows();
+  await sleep(1_000);
+  expect([await watched(shop), await bans()]).toEqual([["events", "products"], ban]);
+
+  await shop.sql(prune);
+  for (let i = 0; i < 3; i++) await shop.sql("SELECT ringcache.ringcache_prune('0 s', 100000)");
+  expect(await shop.sql(`SELECT FROM ${log} WHERE xid = '1'`)).toEqual([]);
+  await app.review();
+  expect(await bans()).toEqual(ban);
+  await untilCached(shop, () => priceAt(url));
+  expect(program.stderr).toBe("");
+});
+
+test("beside 0.8.0, both releases' status commands show the hits of both", async () => {
+  const shop = await empty();
+  const [old, current] = [projectOf(shop), projectOf(shop)];
+  installBuild(old.cwd, folderOf("9beead67"));
+  await old.serve(application);
+  await current.serve(application);
+  const args = ["status", "--json", "--coordination", shop.urlFor()];
+  const { queries } = JSON.parse((await ringcache(...args)).text);
+  expect(queries).toMatchObject({
+    processes: 2,
+    avoided: { statements: queries.hits, database_ms: queries.time.saved_ms },
+  });
+  expect(queries.tables).toEqual([
+    expect.objectContaining({ hits: queries.hits, cost_ms: expect.any(Number) }),
+  ]);
+  const command = join(folderOf("9beead67"), "dist", "cli", "main.js");
+  const { stdout } = await promisify(execFile)(process.execPath, [command, ...args]);
+  expect(JSON.parse(stdout).queries).toMatchObject({ processes: 2, net_saved_ms: expect.any(Number) });
 });

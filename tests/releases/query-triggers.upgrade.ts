@@ -2,7 +2,7 @@
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { attach } from "../query-cache/attach/application.ts";
-import { invalidatedBy, log, seven, useServer } from "../query-cache/shop.ts";
+import { invalidatedBy, ledgerOf, log, seven, useServer } from "../query-cache/shop.ts";
 import { folderOf } from "./releases.ts";
 
 const { empty } = useServer();
@@ -199,3 +199,17 @@ test("under REPEATABLE READ, triggers don't call a prune function that 0.8.0 has
   );
   expect(await hasPruned()).toBe(true);
 });
+
+test.for([...releases, ["0.8.0", "9beead67"] as const])(
+  "a reader of %s isn't disturbed by the ledger's rows in its log",
+  async ([, commit]) => {
+    const { old, ...shop } = await installedBy(commit);
+    const app = await attach(shop as never, { tables: "auto", except: ["sessions"] });
+    await app.queries.install(Object.keys(tables));
+    expect(await invalidatedBy(old, app.review)).toEqual([]);
+    expect(await ledgerOf(shop as never)).toHaveLength(1);
+    expect(
+      await invalidatedBy(old, () => shop.sql("UPDATE products SET price = 0").then(app.review)),
+    ).toEqual([seven]);
+  },
+);

@@ -7,6 +7,8 @@ const row = {
   table: "public.products",
   hits: 1_200,
   writes: 3,
+  avoided_ms: 1_600,
+  cost_ms: 100,
   net_saved_ms: 1_500,
   trigger_ms: 9,
 };
@@ -15,9 +17,14 @@ const statement = { statement: "SELECT", calls: 1_600, hits: 1_200, hit_rate: 0.
 function snapshot(changes: Partial<StatusSnapshot["queries"]> = {}): StatusSnapshot {
   const queries: StatusSnapshot["queries"] = {
     ...{ processes: 2, calls: 1_600, hits: 1_200, hit_rate: 0.75, net_saved_ms: 1_200 },
+    avoided: { statements: 1_200, database_ms: 1_900 },
+    costs: { interception_ms: 400, trigger_ms: 200, signal_ms: 0, catch_up_ms: 50 },
     time: { saved_ms: 1_800, miss_ms: 400, trigger_ms: 200, wait_ms: 0 },
     warnings: [],
-    tables: [{ ...row, table: "public.log", hits: 0, net_saved_ms: -300, advice: "add it to `except`" }, row],
+    tables: [
+      { ...row, table: "public.log", hits: 0, avoided_ms: 0, cost_ms: 300, advice: "add it to `except`" },
+      row,
+    ],
     statements: [
       { ...statement, misses: { "first call": 100, "invalidated by public.products.price": 300 } },
     ],
@@ -27,17 +34,17 @@ function snapshot(changes: Partial<StatusSnapshot["queries"]> = {}): StatusSnaps
   return { queries } as StatusSnapshot;
 }
 
-test("status begins with the hit rate and the net time, followed by miss reasons and tables", () => {
+test("status begins with what was avoided and the costs, followed by miss reasons and tables", () => {
   expect(formatQueries(snapshot({ missing_nodes: ["web-3"] }))).toBe(
-    `query cache     75.0% of 1,600 statements hit; 1.2 s saved (net, estimated)
-time            hits saved 1.8 s; costs: misses 400 ms, triggers 200 ms, waits 0 ms
+    `query cache     avoided 75.0% of 1,600 statements and about 1.9 s of database time, for 650 ms of costs
+costs           interception 400 ms, triggers 200 ms, signals 0 ms, catch-ups 50 ms
 misses          300 × invalidated by public.products.price
                 100 × first call
 not included    no answer from web-3
 
-TABLE             HITS  WRITES  NET SAVED  ADVICE
-public.log           0       3    -300 ms  add it to \`except\`
-public.products  1,200       3      1.5 s
+TABLE             HITS  WRITES  AVOIDED   COSTS  ADVICE
+public.log           0       3     0 ms  300 ms  add it to \`except\`
+public.products  1,200       3    1.6 s  100 ms
 
 `,
   );
@@ -45,8 +52,10 @@ public.products  1,200       3      1.5 s
 });
 
 test("status and top say when the query cache costs time", () => {
-  const costly = snapshot({ net_saved_ms: -40 });
-  const line = "query cache     75.0% of 1,600 statements hit; the cache COSTS 40 ms (net, estimated)";
+  const costly = snapshot({ avoided: { statements: 1_200, database_ms: 40 }, advice: "remove the flag" });
+  const line =
+    "query cache     avoided 75.0% of 1,600 statements and about 40 ms of database time, for 650 ms of costs";
+  expect(formatQueries(costly).split("\n")[2]).toBe("advice          remove the flag");
   expect(formatQueries(costly).split("\n")[0]).toBe(line);
   const view = { facts: ["state"], brief: ["state"], head: "", rows: [], nodes: [] };
   expect(withQueryAnswer(view, costly, { colours: false })).toMatchObject({

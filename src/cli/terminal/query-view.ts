@@ -1,6 +1,7 @@
 /** The query caches' part of `ringcache status`. Their warnings are listed with the cluster's. */
 import { counted } from "../../base/counted.ts";
 import { missesOf, type QueryReport, type TableReport } from "../../reports/query-report.ts";
+import { costMsOf } from "../../telemetry/metrics/query-metrics.ts";
 import { printable } from "./printable.ts";
 import {
   type Fact,
@@ -21,11 +22,15 @@ const reasonsShownMax = 5;
 /** Empty if no query cache is attached. Lines are left whole, so that advice is never cut off. */
 export function formatQueries({ queries }: StatusSnapshot): string {
   if (!queries?.processes) return "";
-  const { time, statements, missing_nodes: missing, tables } = queries;
-  const costs = `misses ${formatMs(time.miss_ms)}, triggers ${formatMs(time.trigger_ms)}, waits ${formatMs(time.wait_ms)}`;
+  const { costs, advice, statements, missing_nodes: missing, tables } = queries;
+  const { interception_ms, trigger_ms, signal_ms, catch_up_ms } = costs;
   const facts: Fact[] = [
     answerOf(queries),
-    ["time", `hits saved ${formatMs(time.saved_ms)}; costs: ${costs}`],
+    [
+      "costs",
+      `interception ${formatMs(interception_ms)}, triggers ${formatMs(trigger_ms)}, signals ${formatMs(signal_ms)}, catch-ups ${formatMs(catch_up_ms)}`,
+    ],
+    ...(advice === undefined ? [] : [["advice", advice] satisfies Fact]),
     ...missesOf(statements)
       .slice(0, reasonsShownMax)
       .map(([reason, count], i): Fact => [i === 0 ? "misses" : "", `${formatCount(count)} × ${reason}`]),
@@ -42,29 +47,30 @@ export function withQueryAnswer(view: View, { queries }: StatusSnapshot, { colum
   return { ...view, facts: [line, ...view.facts], brief: [line, ...view.brief] };
 }
 
-function answerOf({ calls, hit_rate, net_saved_ms: netMs }: QueryReport): Fact {
-  const net = netMs < 0 ? `the cache COSTS ${formatMs(-netMs)}` : `${formatMs(netMs)} saved`;
+function answerOf({ calls, hit_rate, avoided, costs }: QueryReport): Fact {
+  const times = `about ${formatMs(avoided.database_ms)} of database time, for ${formatMs(costMsOf(costs))} of costs`;
   return [
     "query cache",
-    `${formatShare(hit_rate)} of ${counted(Math.round(calls), "statement")} hit; ${net} (net, estimated)`,
+    `avoided ${formatShare(hit_rate)} of ${counted(Math.round(calls), "statement")} and ${times}`,
   ];
 }
 
 function tableLines(tables: readonly TableReport[]): string[] {
   const hasOneDatabase = tables.every(({ database }) => database === tables[0]!.database);
   const rows = [
-    ["TABLE", "HITS", "WRITES", "NET SAVED", "ADVICE"],
+    ["TABLE", "HITS", "WRITES", "AVOIDED", "COSTS", "ADVICE"],
     ...tables
       .slice(0, tablesShownMax)
-      .map(({ database, table, hits, writes, net_saved_ms, advice = "" }) => [
+      .map(({ database, table, hits, writes, avoided_ms, cost_ms, advice = "" }) => [
         printable(hasOneDatabase ? table : `${table} in ${database}`),
         formatCount(hits),
         formatCount(writes),
-        formatMs(net_saved_ms),
+        formatMs(avoided_ms),
+        formatMs(cost_ms),
         printable(advice),
       ]),
   ];
-  const widths = [0, 1, 2, 3].map((i) => largest(rows.map((row) => row[i]!.length)));
+  const widths = [0, 1, 2, 3, 4].map((i) => largest(rows.map((row) => row[i]!.length)));
   const pad = (cell: string, i: number): string =>
     i === 0 ? cell.padEnd(widths[0]!) : cell.padStart(widths[i] ?? 0);
   const more = tables.length - tablesShownMax;
@@ -75,5 +81,5 @@ function tableLines(tables: readonly TableReport[]): string[] {
 }
 
 function formatMs(ms: number): string {
-  return ms === 0 ? "0 ms" : `${ms < 0 ? "-" : ""}${formatSeconds(Math.abs(ms) / 1_000)}`;
+  return ms === 0 ? "0 ms" : formatSeconds(ms / 1_000);
 }

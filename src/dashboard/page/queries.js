@@ -1,5 +1,5 @@
 // @ts-check
-/** The applications' query caches: what they save, their warnings, their tables and the busiest statements. */
+/** The applications' query caches: what they avoid and cost, their warnings, their tables and the busiest statements. */
 import * as format from "./format.js";
 import { html } from "./html.js";
 import { visible } from "./value-text.js";
@@ -9,16 +9,18 @@ import { visible } from "./value-text.js";
 /** @template T @typedef {[name: string, kind: "figure" | "text", cell: (row: T) => unknown]} Column */
 
 const whole = (/** @type {number} */ count) => count.toLocaleString("en");
-const time = (/** @type {number} */ ms) => (ms < 0 ? "−" : "") + format.duration(Math.abs(ms) / 1_000);
+const time = (/** @type {number} */ ms) => format.duration(ms / 1_000);
 
 /** @type {Column<Queries["tables"][number]>[]} */
 const tableColumns = [
   ["Hits", "figure", ({ hits }) => whole(hits)],
   ["Writes", "figure", ({ writes }) => whole(writes)],
+  ["Database time avoided", "figure", ({ avoided_ms }) => time(avoided_ms)],
   [
-    "Net time saved",
+    "Costs",
     "figure",
-    ({ net_saved_ms: ms }) => html`<span class=${ms < 0 ? "state bad" : ""}>${time(ms)}</span>`,
+    ({ avoided_ms, cost_ms }) =>
+      html`<span class=${cost_ms > avoided_ms ? "state bad" : ""}>${time(cost_ms)}</span>`,
   ],
   ["Advice", "text", ({ advice }) => visible(advice ?? "–")],
 ];
@@ -27,7 +29,7 @@ const tableColumns = [
 const statementColumns = [
   ["Calls", "figure", ({ calls }) => whole(calls)],
   ["Hit rate", "figure", ({ hit_rate }) => format.percent(hit_rate)],
-  ["Time saved", "figure", ({ saved_ms }) => time(saved_ms)],
+  ["Database time avoided", "figure", ({ saved_ms }) => time(saved_ms)],
   ["Tables", "text", ({ tables }) => visible(tables.join(", ") || "–")],
   ["Misses", "text", missesOf],
 ];
@@ -67,14 +69,16 @@ export function QueryPanel({ report, error }) {
 }
 
 /** @param {Queries} props */
-function Answer({ calls, hit_rate, net_saved_ms: netMs, time: { saved_ms, miss_ms, trigger_ms, wait_ms } }) {
+function Answer({ calls, hit_rate, avoided, costs, advice }) {
+  const { interception_ms, trigger_ms, signal_ms, catch_up_ms } = costs;
+  const costMs = interception_ms + trigger_ms + signal_ms + catch_up_ms;
   return html`<div id="answer">
-    <p><b>${format.percent(hit_rate)}</b> of ${format.plural(calls, "statement")} hit</p>
-    <p>
-      ${netMs < 0 ? html`<b class="state bad">Costs ${time(-netMs)}</b> more than it saves` : html`<b>${time(netMs)}</b> saved net`}, estimated
-    </p>
-    <small>Hits saved ${time(saved_ms)}. Misses cost ${time(miss_ms)}, triggers ${time(trigger_ms)} and waits ${time(wait_ms)}.</small>
-  </div>`;
+    <p><b>${format.percent(hit_rate)}</b> of ${format.plural(calls, "statement")} avoided</p>
+    <p><b>${time(avoided.database_ms)}</b> of database time avoided</p>
+    <p><b class=${costMs > avoided.database_ms ? "state bad" : ""}>${time(costMs)}</b> of costs</p>
+    <small>Interception ${time(interception_ms)}, triggers ${time(trigger_ms)}, signals ${time(signal_ms)} and catch-ups ${time(catch_up_ms)}. All times are estimates, and requests gain less.</small>
+  </div>
+  ${advice !== undefined && html`<p class="notice bad" id="advice">Advice: ${visible(advice)}</p>`}`;
 }
 
 /** @param {Statement} statement */

@@ -175,21 +175,35 @@ export const cluster: Schema = object({
 const figures = (figure: Schema): Schema =>
   object(Object.fromEntries(figureNames.map((name) => [name, figure])));
 
-const queries: Schema = object({
-  processes: count,
-  calls: count,
-  hits: count,
-  hit_rate: number,
-  net_saved_ms: number,
-  time: object({ saved_ms: number, miss_ms: number, trigger_ms: number, wait_ms: number }),
-  warnings: list(text),
-  tables: list(
-    object(
-      { database: text, table: text, hits: count, writes: count, net_saved_ms: number, trigger_ms: number },
-      { advice: text },
+const queries: Schema = object(
+  {
+    processes: count,
+    calls: count,
+    hits: count,
+    hit_rate: number,
+    avoided: object({ statements: count, database_ms: number }),
+    costs: object({ interception_ms: number, trigger_ms: number, signal_ms: number, catch_up_ms: number }),
+    net_saved_ms: number,
+    time: object({ saved_ms: number, miss_ms: number, trigger_ms: number, wait_ms: number }),
+    warnings: list(text),
+    tables: list(
+      object(
+        {
+          database: text,
+          table: text,
+          hits: count,
+          writes: count,
+          avoided_ms: number,
+          cost_ms: number,
+          net_saved_ms: number,
+          trigger_ms: number,
+        },
+        { advice: text },
+      ),
     ),
-  ),
-});
+  },
+  { advice: text },
+);
 
 export const namespaces: Schema = object(
   {

@@ -33,7 +33,9 @@ export class ResumeGuard {
   #check(): void {
     const runtime = this.#runtime;
     // Two readings keep a pause of this thread from looking like a jump.
-    const [beforeMs, wallMs, afterMs] = [runtime.monotonicMs(), runtime.wallMs(), runtime.monotonicMs()];
+    const beforeMs = runtime.monotonicMs();
+    const wallMs = runtime.wallMs();
+    const afterMs = runtime.monotonicMs();
     if (wallMs - afterMs > this.#leadMs + jumpMsMin) this.#trustsFromMs = afterMs + this.#leaseMs;
     this.#leadMs = wallMs - beforeMs;
     this.#checkAtMs = afterMs + checkEveryMs;

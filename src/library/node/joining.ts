@@ -22,12 +22,17 @@ export interface JoinStatus {
 /** Called once, without an error if the node has joined. */
 type Waiter = (error?: RingcacheError) => void;
 
-export const stillJoining = "the cache has not joined its cluster";
-
 export function notJoinedError(cause?: unknown): RingcacheError {
   const denial = denialOf(cause);
   const why = cause === undefined ? "" : `: ${messageOf(cause)}${denial === undefined ? "" : ` (${denial})`}`;
-  return new RingcacheError("NOT_READY", stillJoining + why, { cause });
+  return new NotJoinedError("NOT_READY", `the cache has not joined its cluster${why}`, { cause });
+}
+
+class NotJoinedError extends RingcacheError {
+  /** Whether no attempt has failed so far. */
+  get isStillJoining(): boolean {
+    return this.cause === undefined;
+  }
 }
 
 /** Whether the cluster or its store has turned the node away, as opposed to an outage or a slow join. */

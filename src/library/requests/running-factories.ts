@@ -20,6 +20,7 @@ const none: readonly RunningFactory[] = [];
 
 /** The running factories that enclose the current call, outermost first. */
 export function enclosingFactories(): readonly RunningFactory[] {
+  if (runningCount === 0) return none;
   const all = context.getStore() ?? none;
   return all.slice(all.findLastIndex(({ isFinished }) => isFinished) + 1);
 }

@@ -1,6 +1,6 @@
 /** Assesses a statement by the names that it uses. A name has the highest effect of any object so named, in any schema. */
-import { notWatched } from "../coverage.ts";
 import { resultsVersionOf } from "../cursor.ts";
+import { notWatched } from "../refusals.ts";
 import type { DefinitionsReply } from "./definitions-sql.ts";
 import { type Assessment, atLeast, Effect } from "./effect.ts";
 import type { Syntax } from "./syntax.ts";
@@ -30,8 +30,7 @@ export class Definitions {
   }
 
   assess(syntax: Syntax): Assessment {
-    if (!this.#assessments.has(syntax)) this.#assessments.set(syntax, this.#assess(syntax));
-    return this.#assessments.get(syntax)!;
+    return this.#assessments.get(syntax) ?? this.#assessments.set(syntax, this.#assess(syntax)).get(syntax)!;
   }
 
   /** The schema in which the search path finds a name. Undefined unless a table of that name has triggers. */
@@ -74,9 +73,11 @@ export class Definitions {
     if (implicit_function !== null)
       refuse(`a user-defined cast or operator class may call the function ${implicit_function}`);
     // This comes last, because it is the only refusal that triggers remove.
-    for (const name of syntax.relations)
-      if (!syntax.ctes.has(name) && ownValue(namesakes, name) === undefined) refuse(notWatched(name));
-    return result;
+    const unwatched = [...syntax.relations].find(
+      (name) => !syntax.ctes.has(name) && ownValue(namesakes, name) === undefined,
+    );
+    if (unwatched === undefined || result.effect !== Effect.pure) return result;
+    return { effect: Effect.readOnly, refusal: notWatched(unwatched) };
   }
 }
 

@@ -1,7 +1,8 @@
 /** Derives which rows and columns a statement depends on, for one search path and one version of the catalog. */
 import type { ParseResult, RangeVar } from "@pgsql/types";
 import { hashesOf, hashOf, type Normalize } from "../column-values.ts";
-import { type Coverage, type CoveredTable, isWorthWatching, notWatched } from "../coverage.ts";
+import { type Coverage, type CoveredTable, isWorthWatching } from "../coverage.ts";
+import { notWatched, type Refusal, unwatchedBecause } from "../refusals.ts";
 import { type Definitions, readsNoTable } from "./definitions.ts";
 import type { Reference } from "./name-scope.ts";
 import { type Operand, type Parameter, valuesOf } from "./operands.ts";
@@ -48,14 +49,14 @@ interface Witness {
 /** The most tables that a cached statement may read. */
 const tablesMax = 50;
 
-/** The dependencies of a pure statement, or a string that says why it can't be cached. */
-export function dependenciesOf(tree: ParseResult, environment: Environment): Dependencies | string {
+/** The dependencies of a pure statement, or why it can't be cached. */
+export function dependenciesOf(tree: ParseResult, environment: Environment): Dependencies | Refusal {
   const { all, refusal, parameterCount } = new References(
     tree,
     (name) => resolve(name, environment),
     environment.definitions.setReturningNames,
   );
-  if (refusal !== undefined || all.length === 0) return refusal ?? readsNoTable;
+  if (refusal !== undefined || all.length === 0) return refusal ?? { message: readsNoTable };
   const mentions = all.map(mentionOf);
   const tableNames = [...new Set(mentions.map(({ table }) => table))];
   const tables = tableNames.map((name) => {
@@ -64,7 +65,7 @@ export function dependenciesOf(tree: ParseResult, environment: Environment): Dep
     return filters.some(({ length }) => length === 0) ? name : `${name} (${[...columns].join(", ")})`;
   });
   return tables.length > tablesMax
-    ? `it reads over ${tablesMax} tables`
+    ? { message: `it reads over ${tablesMax} tables` }
     : { parameterCount, tables, tableNames, mentions };
 }
 
@@ -97,9 +98,7 @@ function mentionOf({ table, filters, unwatched, control, output, shown, isShared
     filters: watched
       .filter(([key]) => filters.has(key))
       .map(([key, { name, normalize }]) => ({ column: name, normalize, operands: filters.get(key)! })),
-    unwatched: [...unwatched]
-      .filter((column) => isWorthWatching(column, table.catalog))
-      .map(({ name }) => name),
+    unwatched: [...unwatched].filter(isWorthWatching).map(({ name }) => name),
     control: [...control],
     output: [...output].filter((column) => !control.has(column)),
     witnesses: watched
@@ -111,15 +110,15 @@ function mentionOf({ table, filters, unwatched, control, output, shown, isShared
 function resolve(
   { schemaname, relname }: RangeVar,
   { coverage, definitions, searchPath }: Environment,
-): CoveredTable | string {
+): CoveredTable | Refusal {
   const schema = schemaname ?? definitions.schemaOf(relname!, searchPath);
   const table = [...coverage.tables.values()].find(
     ({ catalog }) => catalog.relation === relname && catalog.schema === schema,
   );
   if (table === undefined) return notWatched(schema === undefined ? relname! : `${schema}.${relname}`);
   const { name, has_row_security, columns } = table.catalog;
-  if (has_row_security) return `${name} has row-level security`;
+  if (has_row_security) return unwatchedBecause("rowSecurity", name);
   const unsupported = columns?.find(({ type_id }) => !definitions.isPlainType(type_id));
-  if (unsupported !== undefined) return `${name} has a column of the type ${unsupported.type}`;
-  return coverage.gapIn([{ table: table.key, column: undefined, value: null }])?.error.message ?? table;
+  if (unsupported !== undefined) return { message: `${name} has a column of the type ${unsupported.type}` };
+  return coverage.gapIn([{ table: table.key, column: undefined, value: null }])?.error ?? table;
 }

@@ -1,3 +1,5 @@
+import type { Refusal } from "../refusals.ts";
+
 /** The possible side effects of a statement or function. Each level includes the lower ones. */
 export const Effect = {
   /** Cacheable: the result depends only on rows, parameters and the session's context. */
@@ -22,17 +24,17 @@ export type Effect = (typeof Effect)[keyof typeof Effect];
 export interface Assessment {
   readonly effect: Effect;
   /** Why the statement can't be cached, without quoting any of its literals. Undefined for a pure statement. */
-  readonly refusal?: string;
+  readonly refusal?: Refusal;
 }
 
 export const pure: Assessment = { effect: Effect.pure };
 
 /** Raises an assessment to `effect`. If it is already that high, it keeps its earlier refusal. */
-export function atLeast(current: Assessment, effect: Effect, refusal: string): Assessment {
+export function atLeast(current: Assessment, effect: Effect, message: string): Assessment {
   const [lower, higher] = effect < current.effect ? [effect, current.effect] : [current.effect, effect];
   if (higher === Effect.write && lower >= Effect.session && lower < higher)
-    return { effect: Effect.rows, refusal: "it is a write" };
-  return effect > current.effect ? { effect, refusal } : current;
+    return { effect: Effect.rows, refusal: { message: "it is a write" } };
+  return effect > current.effect ? { effect, refusal: { message } } : current;
 }
 
 export function higherOf(a: Effect, b: Effect): Effect {

@@ -4,6 +4,7 @@
  */
 import type * as Sql from "@pgsql/types";
 import type { CoveredTable } from "../coverage.ts";
+import type { Refusal } from "../refusals.ts";
 import {
   addControl,
   addOutput,
@@ -27,7 +28,7 @@ import { mayBeRelativeTime, relativeTimeRefusal, timeConversionInput } from "./r
 import { baseNameOf, partsOf, walk } from "./tree.ts";
 
 /** Returns the table, or why a statement that reads it can't be cached. */
-export type ResolveTable = (name: Sql.RangeVar) => CoveredTable | string;
+export type ResolveTable = (name: Sql.RangeVar) => CoveredTable | Refusal;
 
 /** `column` is spelled as in `reads`. */
 interface WatchedColumn {
@@ -39,7 +40,7 @@ const equalityKinds: readonly Sql.A_Expr["kind"][] = ["AEXPR_OP", "AEXPR_IN", "A
 
 export class References {
   readonly all: Reference[] = [];
-  refusal: string | undefined;
+  refusal: Refusal | undefined;
   parameterCount = 0;
   readonly #resolve: ResolveTable;
   readonly #setReturningNames: ReadonlySet<string>;
@@ -78,10 +79,10 @@ export class References {
       else if (name === "ColumnRef") fields.push(fieldsOf(node, scope));
       else if (name === "ParamRef") this.#countUse((node as Sql.ParamRef).number ?? 0, 1);
       else if (name === "sval" && mayBeRelativeTime((node as Sql.String).sval ?? ""))
-        this.refusal ??= relativeTimeRefusal;
+        this.refusal ??= { message: relativeTimeRefusal };
       const input = timeConversionInput(name, node);
       if (input !== undefined && !/^(date|time)/.test(columnOf(input, scope)?.catalog.output ?? ""))
-        this.refusal ??= "it may convert text to a date relative to the current time";
+        this.refusal ??= { message: "it may convert text to a date relative to the current time" };
       return name !== "SelectStmt" && name !== "ColumnRef";
     });
     return sourcesOf(fields.flat());
@@ -174,7 +175,7 @@ export class References {
       return { name, fields: alias?.colnames ? opaque(cte.fields) : cte.fields };
     }
     const table = this.#resolve(range);
-    if (typeof table === "string") {
+    if ("message" in table) {
       this.refusal ??= table;
       return { name, fields: [] };
     }

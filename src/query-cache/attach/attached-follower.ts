@@ -1,5 +1,5 @@
 /** The catch-ups of an attached driver, which also keep the definitions current. */
-import { RingcacheError } from "../../base/errors.ts";
+import type { RingcacheError } from "../../base/errors.ts";
 import { Feature } from "../../config/features.ts";
 import { sqlStateOf } from "../../coordination/postgres/errors.ts";
 import { Definitions } from "../analysis/definitions.ts";
@@ -7,7 +7,7 @@ import { definitionsSql, extensionSettingsSql, versionSql } from "../analysis/de
 import type { Database } from "../database.ts";
 import { type CatchUpState, Follower, type FollowerParts, type Position, upgradeError } from "../follower.ts";
 import { mayHaveLegacyProcesses } from "../legacy.ts";
-import { changingDefinitions } from "../query-warnings.ts";
+import { refusalError } from "../refusals.ts";
 
 export interface AttachedState extends CatchUpState {
   readonly definitions: Definitions;
@@ -48,7 +48,10 @@ export class AttachedFollower extends Follower {
     if (isLegacy) return upgradeError("attach needs", Feature.localResults);
     if (attached !== undefined) return attached;
     if (mayRepeat) return await this.catchUp(isSync, false);
-    return new RingcacheError("DATABASE_UNAVAILABLE", changingDefinitions);
+    return refusalError("DATABASE_UNAVAILABLE", {
+      message: "functions, types or roles are being changed",
+      refusal: "changingDefinitions",
+    });
   }
 
   /** Undefined if they have changed since the reading. */

@@ -6,26 +6,28 @@ import { versionSql } from "../analysis/definitions-sql.ts";
 import { type Assessment, atLeast, Effect } from "../analysis/effect.ts";
 import { loadParser, type Parse } from "../analysis/parser.ts";
 import type { Syntax } from "../analysis/syntax.ts";
-import { lacksTriggers } from "../coverage.ts";
-import { Freshness } from "../freshness.ts";
+import type { Follower } from "../follower.ts";
+import { type Changed, Freshness } from "../freshness.ts";
 import type { AutoInstaller } from "../install/auto-installer.ts";
 import { mayHaveLegacyProcesses } from "../legacy.ts";
 import type { QueryReader } from "../query-reader.ts";
+import { needsTriggers, type Refusal } from "../refusals.ts";
 import { SignalWatcher } from "../signals.ts";
-import { type Advisor, Savings } from "../statistics/savings.ts";
+import { type Advisor, Savings, type TableFigures } from "../statistics/savings.ts";
 import type { StrandedWriters } from "../stranded-writers.ts";
 import { AttachedFollower, type AttachedState, type CatalogParts } from "./attached-follower.ts";
 import { Budget } from "./budget.ts";
-import { ClientSession } from "./client-session.ts";
+import { ClientSession, type SessionParts } from "./client-session.ts";
 import { type Driver, driverOf, type PgClient } from "./driver.ts";
 import { type Call, installHooks, type Submitted } from "./hooks.ts";
 import { IoTurn } from "./io-turn.ts";
 import { LocalResults } from "./local-results.ts";
+import { LogChecks } from "./log-checks.ts";
 import { parametersOf } from "./parameters.ts";
-import { RepeatedReads } from "./repeated-reads.ts";
 import { type StatementRead, StatementReader } from "./statement-reader.ts";
 import { type Statement, Statements } from "./statements.ts";
 import { UnloggedTables } from "./unlogged-tables.ts";
+import { UnwatchedReads } from "./unwatched-reads.ts";
 import { signalRows, WriteBarrier } from "./write-barrier.ts";
 
 export { driverOf, loadParser };
@@ -33,7 +35,8 @@ export { driverOf, loadParser };
 export interface QueryCacheParts extends CatalogParts {
   readonly maxLagMs: number;
   readonly sizeBytesMax: number;
-  /** The freshness and the reader of `getOrSet`. */
+  /** These three serve `getOrSet`. */
+  readonly follower: Follower;
   readonly freshness: Freshness<unknown>;
   readonly reader: QueryReader;
   readonly stranded: StrandedWriters;
@@ -43,6 +46,8 @@ export interface QueryCacheParts extends CatalogParts {
 const firstCatchUpMsMax = 3_000;
 /** Statements that aren't cached also start a catch-up after this long, because their assessment uses the definitions. */
 const definitionsLifeMs = 5_000;
+/** A scheduled catch-up that takes longer has mostly waited, as for a connection or a busy event loop. */
+const scheduledMsMax = 10;
 const unusedAfterMs = 30_000;
 const unusedWarning =
   "attach() has seen no statement. If the application has sent any, it uses another copy of pg or another driver: see `npm ls pg`";
@@ -54,18 +59,17 @@ export class Attachment {
   readonly #parts: QueryCacheParts;
   readonly #runtime: Runtime;
   readonly #barrier: WriteBarrier;
-  readonly #budget: Budget;
+  readonly #sessionParts: SessionParts;
   readonly #results: LocalResults;
   readonly #statements: Statements;
   readonly #reader: StatementReader;
-  readonly #repeats: RepeatedReads | undefined;
+  readonly #unwatched: UnwatchedReads;
   readonly #savings = new Savings();
   readonly #sessions = new WeakMap<PgClient, ClientSession>();
   /** The functions that remove the hooks, by copy of `pg`. */
   readonly #hooks = new Map<Driver["Client"], () => void>();
   readonly #turn = new IoTurn();
   readonly #unusedTimer: Timer;
-  #calls = 0;
   #isInUse = false;
 
   constructor(parts: QueryCacheParts, parse: Parse) {
@@ -75,35 +79,57 @@ export class Attachment {
     this.#parts = parts;
     this.parse = parse;
     this.#runtime = runtime;
-    const [results, budget, statements] = [
-      new LocalResults(parts.sizeBytesMax, runtime),
-      new Budget(runtime),
-      new Statements(parse),
-    ];
+    const savings = this.#savings;
+    const results = new LocalResults(parts.sizeBytesMax, runtime);
+    const statements = new Statements(parse);
+    const budget = new Budget(runtime, (work, costMs) => savings.recordCatchUp(costMs, work === "rows"));
+    const onSignal = (changed: Changed) => (): void => {
+      budget.recordSignal();
+      freshness.suspend(changed);
+    };
     const watcher = new SignalWatcher(
       signals,
       {
-        rows: () => freshness.suspend("rows"),
-        catalog: () => freshness.suspend("catalog"),
-        sync: () => freshness.suspend("catalog"),
+        rows: onSignal("rows"),
+        catalog: onSignal("catalog"),
+        sync: onSignal("catalog"),
         clear: () => results.clear(),
       },
       backend.host.handle.provisional?.started,
     );
-    this.follower = new AttachedFollower(parts, results.clock);
-    this.follower.onReading = (reading, cursor) => this.#savings.recordReading(reading, cursor);
+    const follower = new AttachedFollower(parts, results.clock);
     const freshness = new Freshness<AttachedState | RingcacheError>(
-      this.follower,
+      follower,
       watcher,
       runtime,
       parts.maxLagMs,
     );
-    freshness.onDemand = (kind, durationMs) => budget.spend(kind, durationMs);
     const signalling = { backend, signals, local: freshness };
     const unlogged = new UnloggedTables(database, signals, () => signalRows(signalling), runtime);
-    this.#barrier = new WriteBarrier({ ...signalling, unlogged, shared: parts.freshness }, runtime);
-    this.#repeats = installer && new RepeatedReads(installer, signals, runtime);
-    const onUnwatched = (read: StatementRead): Promise<void> | undefined => this.#onUnwatched(read);
+    const recordScheduled = (durationMs: number): void =>
+      savings.recordCatchUp(Math.min(durationMs, scheduledMsMax), false);
+    follower.onReading = (reading, cursor) => {
+      savings.recordReading(reading, cursor);
+      unlogged.follow(reading.fingerprint);
+    };
+    freshness.onCatchUp = (kind, durationMs) =>
+      kind === "scheduled" ? recordScheduled(durationMs) : budget.spend(kind, durationMs);
+    unlogged.freshness.onCatchUp = (_, durationMs) => recordScheduled(durationMs);
+    const barrier = new WriteBarrier({ ...signalling, unlogged, shared: parts.freshness }, runtime);
+    const checks = new LogChecks({
+      objects,
+      local: { follower, freshness },
+      shared: parts,
+      unlogged,
+      savings,
+    });
+    this.follower = follower;
+    this.freshness = freshness;
+    this.#barrier = barrier;
+    this.#results = results;
+    this.#statements = statements;
+    this.#sessionParts = { barrier, budget, savings, checks };
+    this.#unwatched = new UnwatchedReads({ installer, signals, objects }, runtime);
     this.#reader = new StatementReader(
       {
         statements,
@@ -112,19 +138,13 @@ export class Attachment {
         signals,
         budget,
         warnings,
+        savings,
         stranded: parts.stranded,
         turn: this.#turn,
-        savings: this.#savings,
-        onUnwatched,
+        onUnwatched: (read, refusal) => this.#onUnwatched(read, refusal),
       },
       runtime,
     );
-    [this.freshness, this.#results, this.#budget, this.#statements] = [
-      freshness,
-      results,
-      budget,
-      statements,
-    ];
     this.#unusedTimer = runtime.after(unusedAfterMs, () => {
       for (const warning of this.warnings) warnings.degraded(warning);
     });
@@ -135,7 +155,7 @@ export class Attachment {
   }
 
   get warnings(): string[] {
-    return this.#calls === 0 && !this.#isInUse ? [unusedWarning] : [];
+    return this.#savings.calls === 0 && !this.#isInUse ? [unusedWarning] : [];
   }
 
   /** With `isInUse`, a client of the driver is waiting for the hooks, so this doesn't wait for a catch-up. */
@@ -156,20 +176,21 @@ export class Attachment {
   }
 
   status(advisor: Advisor): Partial<QueryCacheStatus> {
-    const [{ size, sizeBytes }, { hits }, { state }] = [this.#results.store, this.#savings, this.freshness];
+    const { size, sizeBytes } = this.#results.store;
+    const { state } = this.freshness;
     const covered = state !== undefined && "coverage" in state ? state.coverage.tables.values() : [];
-    const { tables, ...times } = this.#savings.status(
-      Array.from(covered, ({ catalog }) => catalog.name),
-      advisor,
-    );
     return {
-      hit_rate: this.#calls && hits / this.#calls,
-      ...times,
-      attached: { calls: this.#calls, hits },
+      ...this.#savings.status(
+        Array.from(covered, ({ catalog }) => catalog.name),
+        advisor,
+      ),
       results: { count: size, memory_bytes: sizeBytes },
-      tables,
       statements: this.#statements.busiest(),
     };
+  }
+
+  takeWindow(): Record<string, TableFigures> {
+    return this.#savings.takeWindow();
   }
 
   close(): void {
@@ -191,38 +212,43 @@ export class Attachment {
 
   #submit(call: Call): Submitted {
     if (this.isClosed) return call.send();
-    const { client, query } = call;
+    const startMs = this.#runtime.monotonicMs();
     this.#refreshIfDue();
-    if (!this.#sessions.has(client))
-      this.#sessions.set(
-        client,
-        new ClientSession(call, this.#runtime, this.#barrier, this.#budget, this.#savings),
-      );
-    const session = this.#sessions.get(client)!;
-    const statement = this.#statements.of(preparedTextOf(call) ?? query.text ?? query.cursor?.text);
+    const session = this.#sessionOf(call);
+    const statement = this.#statements.of(preparedTextOf(call) ?? call.query.text ?? call.query.cursor?.text);
     const { syntax, stats } = statement;
     const { effect, refusal } = this.follower.definitions?.assess(syntax) ?? assessWithoutCatalog(syntax);
-    this.#calls++;
     stats.calls++;
     session.begin(call, effect, statement);
+    if (syntax.targets.size > 0) this.#unwatched.recordWrite(syntax.targets);
     if (call.loads.length > 0) this.#recordInFactories(call, syntax);
-    const isWatchable = this.#repeats !== undefined && refusal !== undefined && lacksTriggers(refusal);
-    const parameters =
-      (isWatchable ? undefined : refusal) ?? this.#refusalOf(call, session, statement) ?? parametersOf(call);
+    const isRead = refusal === undefined || needsTriggers(refusal);
+    const parameters = isRead
+      ? (this.#refusalOf(call, session, statement) ?? parametersOf(call))
+      : refusal.message;
+    this.#savings.recordCall(this.#runtime.monotonicMs() - startMs);
     if (typeof parameters === "string") {
-      stats.recordMiss(parameters, true);
-      session.startTiming(stats);
-      return call.send();
+      stats.recordMiss(parameters, { message: parameters });
+      return session.send(call, statement);
     }
     if (refusal === undefined) this.#reader.read({ call, session, statement, parameters });
     else this.#reader.refuse({ call, session, statement, parameters }, refusal);
     return null;
   }
 
+  #sessionOf(call: Call): ClientSession {
+    let session = this.#sessions.get(call.client);
+    if (session === undefined) {
+      session = new ClientSession(call, this.#sessionParts, this.#runtime);
+      this.#sessions.set(call.client, session);
+    }
+    return session;
+  }
+
   /** Triggers would only cost time until a catch-up has reached the cluster. */
-  #onUnwatched({ call, session, statement, parameters }: StatementRead): Promise<void> | undefined {
-    if (this.freshness.state === undefined || !session.isPending(call)) return undefined;
-    return this.#repeats?.observe(session, statement, parameters, this.follower.definitions?.id ?? "");
+  #onUnwatched(read: StatementRead, refusal: Refusal): Refusal | Promise<Refusal> {
+    if (this.freshness.state === undefined || !read.session.isPending(read.call)) return refusal;
+    return this.#unwatched.explain(read, refusal, this.follower.definitions?.id ?? "");
   }
 
   #recordInFactories({ loads }: Call, { sources, ctes }: Syntax): void {
@@ -236,7 +262,7 @@ export class Attachment {
     const isAwaitingUpgrade = (freshness.state as RingcacheError | undefined)?.code === "UPGRADE_INCOMPLETE";
     if (isAwaitingUpgrade && !mayHaveLegacyProcesses(this.#parts.backend)) freshness.expire();
     if (freshness.lagMs > definitionsLifeMs)
-      void this.#turn.next().then(() => [freshness.beginRead(), follower.loadFirstDefinitions()]);
+      this.#turn.after(() => [freshness.beginRead(), follower.loadFirstDefinitions()]);
   }
 
   /** Why this call of a pure statement can't use the cache. */

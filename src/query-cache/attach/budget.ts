@@ -20,14 +20,19 @@ const timeShare = 0.003;
 /** A statement that takes this many times as long as the extra work needs no credit. */
 const slowFactor = 4;
 
+export type Work = Changed | "probe";
+
 export class Budget {
   readonly #runtime: Runtime;
+  readonly #onSpent: (work: Work, costMs: number) => void;
   readonly #costs = { rows: new FastTime(), catalog: new FastTime(), probe: new FastTime() };
   #creditMs = creditMsMax;
   #lastCostMs = 0;
   #accruedAtMs: number;
+  #isSignalled = false;
 
-  constructor(runtime: Runtime) {
+  constructor(runtime: Runtime, onSpent: (work: Work, costMs: number) => void = () => {}) {
+    this.#onSpent = onSpent;
     this.#runtime = runtime;
     this.#accruedAtMs = runtime.monotonicMs();
   }
@@ -50,11 +55,20 @@ export class Budget {
     if (this.#creditMs > creditMsMax / 10) this.#add(-overheadMs.miss);
   }
 
+  /** Charges the next catch-up for a signal. */
+  recordSignal(): void {
+    this.#isSignalled = true;
+  }
+
   /** Without `durationMs`, the work is assumed to take as long as before. */
-  spend(work: Changed | "probe", durationMs?: number): void {
+  spend(work: Work, durationMs?: number): void {
     const ownMs = durationMs === undefined ? this.#costs[work].ms : this.#costs[work].record(durationMs);
-    this.#lastCostMs = ownMs + (work === "probe" ? 0 : overheadMs.signal);
-    this.#add(-Math.min(this.#lastCostMs, costMsMax));
+    const isSignalled = this.#isSignalled && work !== "probe";
+    if (isSignalled) this.#isSignalled = false;
+    this.#lastCostMs = ownMs + (isSignalled ? overheadMs.signal : 0);
+    const costMs = Math.min(this.#lastCostMs, costMsMax);
+    this.#add(-costMs);
+    this.#onSpent(work, costMs);
   }
 
   #add(creditMs: number): void {

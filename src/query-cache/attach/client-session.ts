@@ -5,8 +5,9 @@ import type { Savings } from "../statistics/savings.ts";
 import type { ShapeStats } from "../statistics/shape-stats.ts";
 import type { Budget } from "./budget.ts";
 import { hasPipelinedQueries, type PgClient } from "./driver.ts";
-import type { Call } from "./hooks.ts";
+import type { Call, Submitted } from "./hooks.ts";
 import { KeepAlive } from "./keep-alive.ts";
+import { ConnectionChecks, type LogChecks } from "./log-checks.ts";
 import { isDisconnect, MessageInterceptor } from "./message-interceptor.ts";
 import type { Message } from "./recorded-result.ts";
 import { SessionContext } from "./session-context.ts";
@@ -15,6 +16,13 @@ import type { WriteBarrier } from "./write-barrier.ts";
 
 /** A successful write stops waiting for its signal after this fraction of its `query_timeout`. */
 const timeoutShare = 0.9;
+
+export interface SessionParts {
+  readonly barrier: WriteBarrier;
+  readonly budget: Budget;
+  readonly savings: Savings;
+  readonly checks: LogChecks;
+}
 
 export class ClientSession {
   readonly interceptor: MessageInterceptor;
@@ -26,6 +34,7 @@ export class ClientSession {
   readonly #barrier: WriteBarrier;
   readonly #savings: Savings;
   readonly #client: PgClient;
+  readonly #checks: ConnectionChecks;
   #call: Pick<Call, "id" | "queuedAtMs" | "timeoutMs"> | undefined;
   /** A query in flight wasn't parsed, so only its command tags tell what it has done. */
   #isSkimmed = false;
@@ -47,7 +56,7 @@ export class ClientSession {
   /** The name of the database, which behind a pooler may not be the one that the client has asked for. */
   #database: string | undefined;
 
-  constructor(call: Call, runtime: Runtime, barrier: WriteBarrier, budget: Budget, savings: Savings) {
+  constructor(call: Call, { barrier, budget, savings, checks }: SessionParts, runtime: Runtime) {
     this.#savings = savings;
     this.#client = call.client;
     this.#runtime = runtime;
@@ -61,6 +70,7 @@ export class ClientSession {
     this.keepAlive = new KeepAlive(call.client, this.interceptor, runtime);
     const select = (sql: string) => this.interceptor.select(sql).finally(() => this.keepAlive.recordReply());
     this.context = new SessionContext(call.client, select, budget, runtime);
+    this.#checks = new ConnectionChecks(checks, call.client, this.interceptor, runtime);
   }
 
   begin(
@@ -80,6 +90,23 @@ export class ClientSession {
     if (syntax.targets.size > 0) this.#targets = [...new Set([...this.#targets, ...syntax.targets])];
     this.#hasFailed = false;
     this.#raise(effect);
+  }
+
+  /** Sends a call as it is. An autocommit write may be followed by a check of the log. */
+  send(call: Call, { syntax, stats }: Statement): Submitted {
+    this.startTiming(stats);
+    const isAutocommit =
+      this.isIdle && this.#hasKnownTargets && syntax.isQuery && !this.#isStreamed && !call.query.rows;
+    if (!isAutocommit) return call.send();
+    const { stream } = this.#client.connection;
+    stream.cork?.();
+    try {
+      const error = call.send();
+      if (!error && !this.#barrier.isOtherDatabase(this.#database)) this.#checks.sendBehind(this.#targets);
+      return error;
+    } finally {
+      stream.uncork?.();
+    }
   }
 
   /** False if the call has failed before it was sent, because its connection has ended. */
@@ -121,6 +148,7 @@ export class ClientSession {
   #onComplete(tag: string): void {
     this.#hasCommitted ||= tag === "COMMIT";
     this.#isRolledBack = tag === "ROLLBACK";
+    if (tag === "DISCARD ALL" || tag === "DEALLOCATE ALL") this.#checks.forgetPrepared();
     if (/^(INSERT|UPDATE|DELETE|MERGE)/.test(tag))
       this.#raise(this.#hasKnownTargets ? Effect.write : Effect.rows);
     // A SELECT without columns has created a table.
@@ -136,8 +164,10 @@ export class ClientSession {
   }
 
   #onReady(isIdle: boolean): Promise<unknown> | undefined {
-    const [client, { timeoutMs }] = [this.#client, this.#call!];
-    const [effect, targets] = [this.#effect, this.#targets];
+    const client = this.#client;
+    const { timeoutMs } = this.#call!;
+    const effect = this.#effect;
+    const targets = this.#targets;
     // If a failed statement had committed, `#observe` has already delayed its error until the signal.
     const mayHaveCommitted = !this.#hasFailed && (this.#hasCommitted || (isIdle && !this.#isRolledBack));
     if (!this.#hasFailed) this.#timing?.stats.time.record(this.#runtime.monotonicMs() - this.#timing.fromMs);
@@ -146,10 +176,18 @@ export class ClientSession {
     this.isIdle = isIdle;
     this.#hasFailed = this.#hasColumns = this.#hasCommitted = this.#isRolledBack = false;
     this.#isSkimmed &&= hasPipelinedQueries(client);
-    if (isIdle && !hasPipelinedQueries(client)) [this.#effect, this.#targets] = [Effect.pure, []];
+    if (isIdle && !hasPipelinedQueries(client)) {
+      this.#effect = Effect.pure;
+      this.#targets = [];
+    }
     const isUnlogged = mayHaveCommitted && effect === Effect.write && this.#barrier.areUnlogged(targets);
     if (isUnlogged === true) this.context.keepUntilExpiry();
     else if (effect === Effect.write && isIdle) this.context.forget();
+    const checking = this.#checks.finish(isUnlogged !== false, this.#waitLimitMs);
+    if (checking !== undefined)
+      return isUnlogged instanceof Promise
+        ? this.#barrier.waitChecked(checking, isUnlogged, this.#waitLimitMs)
+        : checking;
     // Only the reply to a committed write waits for a signal.
     if (!mayHaveCommitted || effect < Effect.write)
       return effect < Effect.lock ? undefined : void this.#suspendHits();
@@ -168,9 +206,14 @@ export class ClientSession {
     targets = this.#targets,
   ): Promise<void> | undefined {
     if (effect < Effect.write || this.#barrier.isOtherDatabase(this.#database)) return undefined;
-    const [{ queuedAtMs, timeoutMs }, nowMs] = [this.#call!, this.#runtime.monotonicMs()];
+    const nowMs = this.#runtime.monotonicMs();
     return this.#barrier
-      .wait(effect, isUnlogged, queuedAtMs + timeoutMs * timeoutShare - nowMs)
+      .wait(effect, isUnlogged, this.#waitLimitMs)
       ?.then(() => this.#savings.recordWait(targets, this.#runtime.monotonicMs() - nowMs));
+  }
+
+  get #waitLimitMs(): number {
+    const { queuedAtMs, timeoutMs } = this.#call!;
+    return queuedAtMs + timeoutMs * timeoutShare - this.#runtime.monotonicMs();
   }
 }

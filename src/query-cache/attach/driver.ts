@@ -21,8 +21,13 @@ export interface PgConnection extends EventEmitter {
   /** The texts of named statements. */
   readonly parsedStatements: Readonly<Record<string, string | undefined>>;
   query(text: string): void;
-  parse(statement: { text: string }): void;
-  bind(portal: { values?: readonly Parameter[]; valueMapper?: PrepareValue | undefined }): void;
+  parse(statement: { name?: string; text: string }): void;
+  close(statement: { type: "S"; name: string }): void;
+  bind(portal: {
+    statement?: string;
+    values?: readonly Parameter[];
+    valueMapper?: PrepareValue | undefined;
+  }): void;
   describe(portal: { type: "P" }): void;
   execute(portal: object): void;
   sync(): void;

@@ -10,7 +10,7 @@ export interface Call {
   readonly client: PgClient;
   readonly query: PgQuery;
   /** Identifies the call without keeping the query, and with it the result, in memory. */
-  readonly id: symbol;
+  readonly id: number;
   /** The client had executed no query when this one was queued. */
   readonly isFirst: boolean;
   /** The `getOrSet` factories that enclose the call. */
@@ -38,6 +38,7 @@ export function installHooks(
   let callTimeout: unknown;
   /** False for a query that was queued before the hooks were installed. */
   let isInCall = false;
+  let callCount = 0;
 
   function timeoutMsOf(client: PgClient): number {
     const timeoutMs = Number(callTimeout || client.connectionParameters.query_timeout) || Infinity;
@@ -53,7 +54,7 @@ export function installHooks(
       driver,
       client,
       query,
-      id: Symbol(),
+      id: ++callCount,
       isFirst: !client.hasExecuted,
       loads: loads.enclosingLoads?.() ?? [],
       queuedAtMs: runtime.monotonicMs(),
@@ -69,36 +70,38 @@ export function installHooks(
   }
 
   const removals = [
-    wrap(driver.Client.prototype, "query", (_, args, proceed) => {
+    wrap(driver.Client.prototype, "query", (client, args, method) => {
       callTimeout = (args[0] as { query_timeout?: unknown } | undefined)?.query_timeout;
       isInCall = true;
       try {
-        return proceed();
+        return method.apply(client, args);
       } finally {
-        [callTimeout, isInCall] = [undefined, false];
+        callTimeout = undefined;
+        isInCall = false;
       }
     }),
-    wrap(driver.Client.prototype, "_pulseQueryQueue", (client, _, proceed) => {
-      const queue = ownClients.has(client) ? [] : queueOf(client);
-      for (let i = queue.length - 1; i >= 0 && !marksOf(queue[i]!)[intercepted]; i--)
-        intercept(client, queue[i]!);
-      return proceed();
+    wrap(driver.Client.prototype, "_pulseQueryQueue", (client, args, method) => {
+      const queue = queueOf(client);
+      if (queue.length > 0 && !ownClients.has(client))
+        for (let i = queue.length - 1; i >= 0 && !marksOf(queue[i]!)[intercepted]; i--)
+          intercept(client, queue[i]!);
+      return method.apply(client, args);
     }),
     // `pg` destroys the connection of a running query, which may never be answered. It doesn't know of ours.
-    wrap(driver.Client.prototype, "end", (client, _, proceed) => {
-      const ended = proceed();
+    wrap(driver.Client.prototype, "end", (client, args, method) => {
+      const ended = method.apply(client, args);
       if (heldClients.has(client)) client.connection.stream.destroy();
       return ended;
     }),
     // A client that only listens may never submit another query.
-    wrap(driver.Client.prototype, "emit", (client, args, proceed) => {
+    wrap(driver.Client.prototype, "emit", (client, args, method) => {
       if (args[0] === "notification" && !ownClients.has(client)) onNotification();
-      return proceed();
+      return method.apply(client, args);
     }),
     // Without the binding, the callback would run in the async context of the code that released the client.
-    wrap(driver.Pool.prototype, "connect", (_, args, proceed) => {
+    wrap(driver.Pool.prototype, "connect", (pool, args, method) => {
       if (typeof args[0] === "function") args[0] = loads.bindToLoads(args[0] as () => void);
-      return proceed();
+      return method.apply(pool, args);
     }),
   ];
   return () => {
@@ -110,13 +113,13 @@ export function installHooks(
 function wrap<T extends object>(
   prototype: T,
   name: keyof T,
-  around: (self: T, args: unknown[], proceed: () => unknown) => unknown,
+  around: (self: T, args: unknown[], method: (...args: unknown[]) => unknown) => unknown,
 ): () => void {
   const own = Object.getOwnPropertyDescriptor(prototype, name);
   let isActive = true;
   function wrapper(this: T, ...args: unknown[]): unknown {
-    const proceed = (): unknown => (own?.value ?? Object.getPrototypeOf(prototype)[name]).apply(this, args);
-    return isActive ? around(this, args, proceed) : proceed();
+    const method = own?.value ?? Object.getPrototypeOf(prototype)[name];
+    return isActive ? around(this, args, method) : method.apply(this, args);
   }
   Object.defineProperty(prototype, name, { value: wrapper, writable: true, configurable: true });
   return () => {

@@ -22,6 +22,8 @@ export interface Result {
   readonly loadedAt: number;
   /** Absent until the second call, because many statements never repeat. */
   readonly analysis: Analysis | undefined;
+  /** The count of all hits when a hit last moved it in the store. */
+  movedAt: number;
 }
 
 interface Analysis extends Pick<Dependencies, "mentions" | "tableNames"> {
@@ -41,6 +43,7 @@ export class LocalResults {
   readonly clock: Clock = new Clock();
   readonly store: ResultStore<Result>;
   readonly #runtime: Runtime;
+  #hits = 0;
 
   constructor(sizeBytesMax: number, runtime: Runtime) {
     this.store = new ResultStore(sizeBytesMax);
@@ -53,7 +56,11 @@ export class LocalResults {
     if (recording.isTooLong) return `its result is longer than ${resultLengthMax} characters`;
     if (sizeBytes > this.store.valueBytesMax) return "its result needs more than a fifth of maxMemory";
     const expiresAtMs = this.#runtime.monotonicMs() + lifeMs.min + lifeMs.jitter * this.#runtime.random();
-    this.store.set(key, { recording, sizeBytes, expiresAtMs, loadedAt, analysis: undefined }, false);
+    this.store.set(
+      key,
+      { recording, sizeBytes, expiresAtMs, loadedAt, analysis: undefined, movedAt: -Infinity },
+      false,
+    );
     return undefined;
   }
 
@@ -90,7 +97,8 @@ export class LocalResults {
 
   /** Whether none of the changes that the process has read outdates an analyzed result. */
   isCurrent(result: Result, tags: Tags): boolean {
-    const [{ analysis }, { clock }] = [result, this];
+    const { analysis } = result;
+    const { clock } = this;
     if (analysis === undefined) return false;
     const isCurrent =
       analysis.checkedAt === clock.now ||
@@ -118,6 +126,10 @@ export class LocalResults {
   }
 
   recordHit(key: string, result: Result): void {
+    const { size } = this.store;
+    // A result that is still among the most recently used needn't move.
+    if (++this.#hits - result.movedAt < size / 4) return;
+    result.movedAt = this.#hits;
     this.store.set(key, result, true);
   }
 

@@ -7,6 +7,9 @@ import type { FieldClass, Message, Recording } from "./recorded-result.ts";
 /** Sees each event before the client does. If it returns a promise, this event and all later ones wait for that. */
 export type Observer = (name: string, message: Message) => Promise<unknown> | undefined;
 
+/** Returns true to hide an event from the client. */
+type Consumer = (name: string, message: Message) => boolean;
+
 /** Events that belong to the connection, not to the running statement, and so are never hidden from the client. */
 const connectionEvent = /^(notification|parameterStatus|error|end)$/;
 
@@ -18,27 +21,65 @@ export class MessageInterceptor {
   /** Passes an event to the client. */
   readonly deliver: (name: string, message: Message) => boolean;
   #delayed: [string, Message][] | undefined;
-  /** Set while a statement sent by this class is running. Returns true to hide the event. */
-  #consume: ((name: string, message: Message) => boolean) | undefined;
+  /** Set while a statement sent by this class is running. */
+  #consume: Consumer | undefined;
+  /** Set during {@link trail}, whose reply precedes that of any later statement. */
+  #trailing: Consumer | undefined;
+  /** The connection's `emit`, unless another query cache or library has replaced it first. */
+  readonly #onlyEmit: unknown;
+  /** If `pg` can't serialize a parameter, some versions send no Sync, and so get no reply. */
+  #hasBindFailed = false;
 
   constructor(connection: PgConnection, observe: Observer) {
     this.#connection = connection;
     this.#observe = observe;
     this.deliver = connection.emit.bind(connection);
+    const isFirst = !Object.hasOwn(connection, "emit");
     connection.emit = (name: string, message: Message): boolean => {
-      if (this.#consume?.(name, message) !== true) this.#receive(name, message);
+      const isHidden = this.#trailing?.(name, message) === true || this.#consume?.(name, message) === true;
+      if (!isHidden) this.#receive(name, message);
       return true;
     };
+    this.#onlyEmit = isFirst && connection.emit;
     const { bind } = connection;
-    connection.bind = (portal) =>
+    connection.bind = (portal) => {
+      this.#hasBindFailed = true;
       bind.call(connection, isSerialized(portal?.values) ? { ...portal, valueMapper: undefined } : portal);
+      this.#hasBindFailed = false;
+    };
   }
 
   /** Runs a statement that the client doesn't see, while the server is idle. Resolves with its row, or undefined if it fails. */
   select(sql: string): Promise<readonly string[] | undefined> {
     return new Promise((resolve) => {
-      this.#hide("readyForQuery", resolve);
+      this.#consume = this.#hider("readyForQuery", (row) => {
+        this.#consume = undefined;
+        resolve(row);
+      });
       this.#connection.query(sql);
+    });
+  }
+
+  /** Another interceptor would take the reply of {@link trail} for that of its own statement. */
+  get mayTrail(): boolean {
+    return this.#trailing === undefined && !this.#hasBindFailed && this.#connection.emit === this.#onlyEmit;
+  }
+
+  /**
+   * Hides the reply to statements that the caller has just sent, with `isBehind` after the client's current query. The client need not wait
+   * for it. Resolves with the last row, or undefined if there is none or they fail.
+   */
+  trail(isBehind: boolean): Promise<readonly string[] | undefined> {
+    return new Promise((resolve) => {
+      const hider = this.#hider("readyForQuery", (row) => {
+        this.#trailing = undefined;
+        resolve(row);
+      });
+      const awaitClient: Consumer = (name) => {
+        if (name === "readyForQuery") this.#trailing = hider;
+        return false;
+      };
+      this.#trailing = isBehind ? awaitClient : hider;
     });
   }
 
@@ -75,7 +116,8 @@ export class MessageInterceptor {
         // Hides `parseComplete`, which the client would mistake for the preparation of its named statement.
         return name === "parseComplete";
       };
-      this.#hide("commandComplete", (row, end) => {
+      this.#consume = this.#hider("commandComplete", (row, end) => {
+        this.#consume = undefined;
         if (end !== "commandComplete") return resolve(end === "readyForQuery" ? "unsent" : undefined);
         checked = row!;
         this.#consume = onChecked;
@@ -84,16 +126,15 @@ export class MessageInterceptor {
   }
 
   /** Hides the reply to an internal statement up to the event `last`, or to its end if it fails. */
-  #hide(last: string, onEnd: (row: readonly string[] | undefined, event: string) => void): void {
+  #hider(last: string, onEnd: (row: readonly string[] | undefined, event: string) => void): Consumer {
     let row: readonly string[] | undefined;
     let error: Message | undefined;
-    this.#consume = (name, message) => {
+    return (name, message) => {
       if (name === "rowDescription")
         this.FieldClass = (message.fields![0] as object).constructor as FieldClass;
       else if (name === "dataRow") row = message.fields as string[];
       else if (name === "errorMessage") error = message;
       else if (name === last || name === "readyForQuery" || isDisconnect(name)) {
-        this.#consume = undefined;
         onEnd(error === undefined ? row : undefined, name);
         // The client is told why the server has closed the connection.
         if (error !== undefined && isDisconnect(name)) this.#receive("errorMessage", error);

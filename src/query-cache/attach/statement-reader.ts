@@ -1,15 +1,15 @@
 /** Executes a pure statement: from the process's results if one is current, and otherwise in the database. */
 import type { RingcacheError } from "../../base/errors.ts";
+import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { rolesSql } from "../analysis/definitions-sql.ts";
 import type { Parameter } from "../analysis/operands.ts";
 import { mayBeRelativeTime, relativeTimeRefusal } from "../analysis/relative-time.ts";
-import { lacksTriggers } from "../coverage.ts";
 import { type Freshness, slowError } from "../freshness.ts";
 import type { QueryWarnings } from "../query-warnings.ts";
-import { RecentMap } from "../recent-map.ts";
+import { needsTriggers, type Refusal } from "../refusals.ts";
 import type { Signals } from "../signals.ts";
-import type { Savings } from "../statistics/savings.ts";
+import type { LookupTime, Savings } from "../statistics/savings.ts";
 import type { StrandedWriters } from "../stranded-writers.ts";
 import type { AttachedState } from "./attached-follower.ts";
 import type { Budget } from "./budget.ts";
@@ -47,8 +47,8 @@ export interface ReaderParts {
   readonly stranded: StrandedWriters;
   readonly turn: IoTurn;
   readonly savings: Savings;
-  /** Called before a statement is sent because its tables lack triggers. Returns what it must wait for. */
-  onUnwatched(read: StatementRead): Promise<void> | undefined;
+  /** Called before a statement is sent because its tables lack triggers. Returns the cause of that. */
+  onUnwatched(read: StatementRead, refusal: Refusal): Refusal | Promise<Refusal>;
 }
 
 /** A result, or the circumstances under which to store one. */
@@ -61,16 +61,19 @@ interface Lookup {
   readonly outdated: Result | undefined;
 }
 
+type Found = Lookup | Refusal;
+
 /** A read waits no longer than this, nor for more than a quarter of its `query_timeout`. */
 const waitMsMax = 250;
 /** The longest wait of a miss, and the longest expected wait of a statement that is faster than that. */
 const shortWaitMs = 5;
 /** Longer parameters are replaced by their digest in a key. */
 const keyLengthMax = 200;
-const unreadable = "the connection's settings or roles can't be read";
-const catchingUp = "the process is catching up";
-const overBudget = "writes are too frequent for its hits to pay";
-const neverRepeats = "its recent calls had no hits";
+const unreadable = { message: "the connection's settings or roles can't be read" };
+const catchingUp = { message: "the process is catching up" };
+const overBudget = { message: "writes are too frequent for its hits to pay" };
+const neverRepeats = { message: "its recent calls had no hits" };
+const unanalyzed = { message: "its analysis has failed" };
 
 export class StatementReader {
   readonly #parts: ReaderParts;
@@ -84,12 +87,12 @@ export class StatementReader {
   }
 
   read(read: StatementRead): void {
-    const { session, statement, parameters } = read;
+    const { call, session, statement, parameters } = read;
     if (parameters.reduce((sum, value) => sum + 1 + (value?.length ?? 0), 0) > lengthMax) {
-      send(read, `its parameters are longer than ${lengthMax} characters`);
+      send(read, { message: `its parameters are longer than ${lengthMax} characters` });
       return;
     }
-    const { freshness, budget, results } = this.#parts;
+    const { freshness, budget, results, turn } = this.#parts;
     const { state } = freshness;
     const { stats } = statement;
     const needsWork =
@@ -103,51 +106,69 @@ export class StatementReader {
     const values = JSON.stringify(parameters);
     const id = statement.id + (values.length > keyLengthMax ? digestOf(values) : values);
     const wantsResult = stats.wantsResult();
-    if (wantsResult || results.store.get(session.context.lastId + id) !== undefined)
-      void this.#readThroughCache({ ...read, id, wantsResult, isInBudget: needsWork });
-    else this.refuse(read, stats.reason ?? neverRepeats);
+    if (wantsResult || results.store.get(session.context.lastId + id) !== undefined) {
+      const admitted = { call, session, statement, parameters, id, wantsResult, isInBudget: needsWork };
+      turn.after(() => this.#readThroughCache(admitted));
+    } else this.refuse(read, stats.refusal ?? neverRepeats);
   }
 
   /** Sends the statement uncached. */
-  refuse(read: StatementRead, reason: string): void {
-    const waiting = lacksTriggers(reason) ? this.#parts.onUnwatched(read) : undefined;
-    if (waiting === undefined) send(read, reason);
-    else void waiting.then(() => send(read, reason));
+  refuse(read: StatementRead, refusal: Refusal): void {
+    const cause = needsTriggers(refusal) ? this.#parts.onUnwatched(read, refusal) : refusal;
+    if (cause instanceof Promise) void cause.then((found) => send(read, found, refusal));
+    else send(read, cause, refusal);
   }
 
-  async #readThroughCache(read: AdmittedRead): Promise<void> {
+  /** Most lookups wait for nothing, and then need no promise. */
+  #readThroughCache(read: AdmittedRead): void {
+    const runtime = this.#runtime;
+    const startMs = runtime.monotonicMs();
+    let found: Found | Promise<Found>;
+    try {
+      found = this.#lookUp(read);
+    } catch {
+      found = unanalyzed;
+    }
+    const ownMs = runtime.monotonicMs() - startMs;
+    if (!(found instanceof Promise)) {
+      this.#answer(read, found, { totalMs: ownMs, ownMs });
+      return;
+    }
+    // The application's listeners must not run inside a promise, where their errors would become rejections.
+    const answer = (late: Found): void =>
+      runtime.soon(() => this.#answer(read, late, { totalMs: runtime.monotonicMs() - startMs, ownMs }));
+    void found.then(answer, () => answer(unanalyzed));
+  }
+
+  #answer(read: AdmittedRead, found: Found, time: LookupTime): void {
     const { call, session, statement } = read;
     const { stats } = statement;
-    const { turn, results, budget, savings } = this.#parts;
-    await turn.next();
-    const startMs = this.#runtime.monotonicMs();
-    const found = await this.#lookUp(read).catch(() => "its analysis has failed");
-    if (typeof found === "string" || found.result === undefined) {
-      const isStored = typeof found !== "string" && read.wantsResult;
-      savings.recordMiss(stats.tableNames, this.#runtime.monotonicMs() - startMs, isStored);
-      if (typeof found === "string") return this.refuse(read, found);
-      return isStored ? await this.#load(read, found) : send(read, this.#causeOf(found), false);
+    const { results, budget, savings } = this.#parts;
+    if ("message" in found || found.result === undefined) {
+      savings.recordMiss(stats.tableNames, time, !("message" in found) && read.wantsResult);
+      if ("message" in found) this.refuse(read, found);
+      else if (read.wantsResult) void this.#load(read, found);
+      else send(read, { message: this.#causeOf(found) }, null);
+      return;
     }
     const { context, key, result } = found;
     results.recordHit(key, result);
     budget.recordHit(stats.time.ms);
-    const ping = session.isPending(call) ? session.keepAlive.beforeHit(context.keepAliveMs) : undefined;
-    if (ping !== undefined) await ping;
-    const savedMs = stats.time.ms - (this.#runtime.monotonicMs() - startMs);
-    stats.recordHit(savedMs);
-    savings.recordHit(result.analysis!.tableNames, savedMs);
-    // Like a reply from the server, a hit lets the event loop run.
-    this.#runtime.soon(() => {
+    stats.recordHit(stats.time.ms - time.totalMs);
+    savings.recordHit(result.analysis!.tableNames, stats.time.ms, time);
+    const replay = (): void => {
       if (!session.isPending(call)) return;
       session.keepAlive.afterHit(context.keepAliveMs);
       result.recording.replay(session.interceptor.deliver, session.interceptor.FieldClass);
-    });
+    };
+    const ping = session.isPending(call) ? session.keepAlive.beforeHit(context.keepAliveMs) : undefined;
+    if (ping === undefined) replay();
+    else void ping.then(() => this.#runtime.soon(replay));
   }
 
-  /** A string says why the cache can't be used. */
-  async #lookUp(read: AdmittedRead): Promise<Lookup | string> {
-    const { call, session, statement } = read;
-    const { freshness, budget } = this.#parts;
+  #lookUp(read: AdmittedRead): Found | Promise<Found> {
+    const { call, session } = read;
+    const { freshness } = this.#parts;
     const neededMs = freshness.beginRead();
     const stranded = this.#parts.stranded.check();
     if (stranded !== undefined) {
@@ -157,39 +178,49 @@ export class StatementReader {
     const state = (freshness.isBehind(neededMs) ? freshness.failure : undefined) ?? freshness.state;
     if (state instanceof Error) return this.#bypass(state);
     if (state === undefined || !session.isPending(call)) return catchingUp;
-    const context = await session.context.get(state);
-    if (context === undefined) return unreadable;
-    const first = this.#find(read, state, context);
-    if (typeof first === "string" || freshness.asOf(neededMs) === state) return first;
-    const hasResult = first.result !== undefined;
-    // A miss catches up too, or a later reading would outdate its result with a change that the result already shows.
-    if (!hasResult && !this.#parts.signals.areNear && !freshness.isBehind(neededMs)) return first;
-    if (!read.isInBudget && !budget.allows(statement.stats.time.ms)) return hasResult ? overBudget : first;
-    const current = await freshness.wait(neededMs, this.#waitMsOf(read, neededMs, hasResult));
-    if (current === slowError) return hasResult ? catchingUp : first;
-    if (current instanceof Error) return this.#bypass(current);
-    const isSameContext = current.definitions.version === state.definitions.version;
-    return isSameContext ? this.#find(read, current, context) : catchingUp;
+    const context = session.context.get(state);
+    return context instanceof Promise
+      ? context.then((probed) => this.#lookUpIn(probed, read, state, neededMs))
+      : this.#lookUpIn(context, read, state, neededMs);
   }
 
-  #find(
-    { statement, parameters, id }: AdmittedRead,
+  #lookUpIn(
+    context: Context | undefined,
+    read: AdmittedRead,
     state: AttachedState,
-    context: Context,
-  ): Lookup | string {
+    neededMs: number,
+  ): Found | Promise<Found> {
+    const { freshness, budget, signals } = this.#parts;
+    if (context === undefined) return unreadable;
+    const first = this.#find(read, state, context);
+    if ("message" in first || freshness.asOf(neededMs) === state) return first;
+    const hasResult = first.result !== undefined;
+    // A miss catches up too, or a later reading would outdate its result with a change that the result already shows.
+    if (!hasResult && !signals.areNear && !freshness.isBehind(neededMs)) return first;
+    if (!read.isInBudget && !budget.allows(read.statement.stats.time.ms))
+      return hasResult ? overBudget : first;
+    return freshness.wait(neededMs, this.#waitMsOf(read, neededMs, hasResult)).then((current) => {
+      if (current === slowError) return hasResult ? catchingUp : first;
+      if (current instanceof Error) return this.#bypass(current);
+      const isSameContext = current.definitions.version === state.definitions.version;
+      return isSameContext ? this.#find(read, current, context) : catchingUp;
+    });
+  }
+
+  #find({ statement, parameters, id }: AdmittedRead, state: AttachedState, context: Context): Found {
     const { statements, results } = this.#parts;
-    if (context.refusal !== undefined) return context.refusal;
+    if (context.refusal !== undefined) return { message: context.refusal };
     if (!state.reading.head.origin.startsWith(context.origin))
-      return "the connection leads to another database or server";
+      return { message: "the connection leads to another database or server", refusal: "otherDatabase" };
     const key = context.id + id;
     let result = results.get(key);
     if (result?.analysis?.fingerprint !== state.reading.fingerprint) {
       // For a parameter without any values, `pg` gets another error than a miss would.
       const mayAnalyze = result !== undefined || (parameters.length === 0 && /\$\d/.test(statement.text));
       const plan = statements.planOf(statement, state, context, mayAnalyze);
-      if (typeof plan === "string") return plan;
+      if (plan !== undefined && "message" in plan) return plan;
       if (plan !== undefined && plan.parameterCount !== parameters.length)
-        return "it has the wrong number of parameters";
+        return { message: "it has the wrong number of parameters" };
       if (plan !== undefined)
         [statement.stats.tables, statement.stats.tableNames] = [plan.tables, plan.tableNames];
       result &&= results.analyze(key, result, state, plan!, parameters);
@@ -213,9 +244,9 @@ export class StatementReader {
     return Math.min(hasResult ? waitMsMax : shortWaitMs, leftMs);
   }
 
-  #bypass({ message }: RingcacheError): string {
-    this.#parts.warnings.bypassed(message);
-    return message;
+  #bypass(error: RingcacheError): Refusal {
+    this.#parts.warnings.bypassed(error);
+    return error;
   }
 
   /** Executes a miss, and stores its result. */
@@ -225,10 +256,11 @@ export class StatementReader {
     const { results, budget, freshness } = this.#parts;
     const { stats } = statement;
     if (!session.isPending(call)) return;
-    if (parameters.some((value) => mayBeRelativeTime(String(value)))) return send(read, relativeTimeRefusal);
+    if (parameters.some((value) => mayBeRelativeTime(String(value))))
+      return send(read, { message: relativeTimeRefusal });
     if (context.isPooled) {
       if (!budget.allows(stats.time.ms))
-        return send(read, "behind a pooler, its hits don't pay for its misses");
+        return send(read, { message: "behind a pooler, its hits don't pay for its misses" });
       budget.spend("probe");
     }
     // Catch-ups miss a role that is granted and revoked between two of them, so a shape must succeed once with the roles they saw.
@@ -244,7 +276,7 @@ export class StatementReader {
       return send(read, unreadable);
     }
     let refusal: string | undefined;
-    if (checked === undefined) return stats.recordMiss(cause, false);
+    if (checked === undefined) return stats.recordMiss(cause);
     if (checksRoles && checked[1] !== state.definitions.roles) freshness.expire();
     else if (checked[0] !== context.check.expected) session.context.forget();
     else {
@@ -253,19 +285,22 @@ export class StatementReader {
       statement.latest.columns = recording.columns;
       refusal = results.add(key, recording, loadedAt);
     }
-    stats.recordMiss(refusal ?? cause, refusal !== undefined);
+    stats.recordMiss(refusal ?? cause, refusal === undefined ? undefined : { message: refusal });
   }
 }
 
-/** Sends the statement uncached, with the parameters as serialized earlier: the application may have mutated them since. */
+/**
+ * Sends the statement uncached, with the parameters as serialized earlier: the application may have mutated them since. `refusal` is
+ * the one that `cause` explains, or null if the statement could have used the cache.
+ */
 function send(
   { call, session, statement: { stats }, parameters }: StatementRead,
-  reason: string,
-  isRefusal = true,
+  cause: Refusal,
+  refusal: Refusal | null = cause,
 ): void {
   if (!session.isPending(call)) return;
   const { values } = call.query;
-  stats.recordMiss(reason, isRefusal);
+  stats.recordMiss(cause.message, refusal ?? undefined);
   session.startTiming(stats);
   call.query.values = parameters;
   call.send();

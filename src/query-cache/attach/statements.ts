@@ -1,5 +1,6 @@
 /** Caches the analysis of recent statements. It keeps no syntax tree, and the text of only a few that repeat. */
 import { ownString } from "../../base/own-string.ts";
+import { RecentMap } from "../../base/recent-map.ts";
 import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { withoutComments } from "../analysis/comments.ts";
 import { type Dependencies, dependenciesOf } from "../analysis/dependencies.ts";
@@ -8,7 +9,7 @@ import { areOnlyAliases, withNumberedNames } from "../analysis/random-aliases.ts
 import { shapeOf } from "../analysis/shape.ts";
 import { commandOf, skim } from "../analysis/skim.ts";
 import { Syntax } from "../analysis/syntax.ts";
-import { RecentMap } from "../recent-map.ts";
+import type { Refusal } from "../refusals.ts";
 import { ShapeStats } from "../statistics/shape-stats.ts";
 import type { AttachedState } from "./attached-follower.ts";
 import type { Context } from "./context.ts";
@@ -42,7 +43,7 @@ export class Statements {
   /** The key in `#shapes`, by statement ID. */
   readonly #shapeKeys = new RecentMap<string>(10_000);
   readonly #shapes = new RecentMap<KnownShape>(1_000);
-  readonly #plans = new RecentMap<Dependencies | string>(5_000);
+  readonly #plans = new RecentMap<Dependencies | Refusal>(5_000);
   /** The keys of the long shapes that have occurred. */
   readonly #skimmed = new RecentMap<true>(1_000);
   readonly #mayRename = new RecentMap<boolean>(1_000);
@@ -71,13 +72,13 @@ export class Statements {
     return this.#repeated.set(own, { text: own, id, ...known });
   }
 
-  /** The statement's dependencies, or a string that says why it can't be cached. Undefined if it hasn't been analyzed. */
+  /** The statement's dependencies, or why it can't be cached. Undefined if it hasn't been analyzed. */
   planOf(
     { text, id }: Statement,
     state: AttachedState,
     context: Context,
     mayAnalyze: boolean,
-  ): Dependencies | string | undefined {
+  ): Dependencies | Refusal | undefined {
     const key = id + context.id + state.reading.fingerprint;
     return (
       this.#plans.get(key) ??
@@ -91,7 +92,7 @@ export class Statements {
   }
 
   /** Parses and assesses the exact text, so that the decision to cache never relies on the shape alone. */
-  #analyze(text: string, { coverage, definitions }: AttachedState, context: Context): Dependencies | string {
+  #analyze(text: string, { coverage, definitions }: AttachedState, context: Context): Dependencies | Refusal {
     const tree = this.#parse(text);
     return (
       definitions.assess(new Syntax(tree)).refusal ??

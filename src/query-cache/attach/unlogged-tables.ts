@@ -13,6 +13,8 @@ export class UnloggedTables {
   readonly freshness: Freshness<ReadonlySet<string>>;
   /** The targets of this process's writes. */
   readonly #names = new Set<string>();
+  #fingerprint: string | undefined;
+  #isOutdated = false;
 
   constructor(database: Database, signals: Signals, signalRows: () => Promise<void>, runtime: Runtime) {
     let version: string | null | undefined;
@@ -33,18 +35,35 @@ export class UnloggedTables {
     this.freshness = new Freshness({ catchUp, confirm }, watcher, runtime, lifeMs);
   }
 
+  /** Call it with each reading, because a table may have lost its triggers. */
+  follow(fingerprint: string): void {
+    this.#isOutdated ||= fingerprint !== this.#fingerprint;
+    this.#fingerprint = fingerprint;
+  }
+
+  /** What the last check has found, which may no longer hold. */
+  hadAll(targets: readonly string[]): boolean {
+    return areIn(this.freshness.state, targets);
+  }
+
   /** Call it after the commit, because a process that starts to cache one of `targets` sends a signal first. Never rejects. */
   hasAll(targets: readonly string[]): boolean | Promise<boolean> {
     const { freshness } = this;
-    const areIn = (state: unknown): boolean =>
-      state instanceof Set && targets.every((name) => state.has(name));
     const added = targets.filter((name) => !this.#names.has(name) && this.#names.size < namesMax);
     for (const name of added) this.#names.add(name);
-    if (added.length > 0) freshness.expire();
+    if (added.length > 0 || this.#isOutdated) freshness.expire();
     // Writes to watched tables cause no further checks.
-    else if (freshness.state !== undefined && !areIn(freshness.state)) return false;
+    else if (freshness.state !== undefined && !this.hadAll(targets)) return false;
+    this.#isOutdated = false;
     const neededMs = freshness.beginRead();
     if (freshness.isBehind(neededMs)) return false;
-    return areIn(freshness.asOf(neededMs)) || freshness.wait(neededMs, lifeMs).then(areIn);
+    return (
+      areIn(freshness.asOf(neededMs), targets) ||
+      freshness.wait(neededMs, lifeMs).then((state) => areIn(state, targets))
+    );
   }
+}
+
+function areIn(state: unknown, targets: readonly string[]): boolean {
+  return state instanceof Set && targets.every((name) => state.has(name));
 }

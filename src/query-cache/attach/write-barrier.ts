@@ -70,7 +70,22 @@ export class WriteBarrier {
     if (this.isClosed) return undefined;
     this.suspendHits(effect >= Effect.catalog ? "catalog" : "rows");
     if (effect >= Effect.catalog) this.#parts.unlogged.freshness.suspend("catalog");
-    if (isUnlogged === true) return undefined;
+    return isUnlogged === true ? undefined : this.#waitForSignal(effect, isUnlogged, limitMs);
+  }
+
+  /** Like {@link wait} for a write whose `check` suspends the hits if necessary, provided that it `isUnlogged`. */
+  async waitChecked(check: Promise<void>, isUnlogged: Promise<boolean>, limitMs: number): Promise<void> {
+    let isKnown = false;
+    const known = isUnlogged.then((answer) => (isKnown = answer));
+    await Promise.all([check, this.#waitForSignal(Effect.write, known, limitMs)]);
+    if (!isKnown) this.suspendHits("rows");
+  }
+
+  #waitForSignal(
+    effect: Effect,
+    isUnlogged: false | Promise<boolean>,
+    limitMs: number,
+  ): Promise<void> | undefined {
     const nowMs = this.#runtime.monotonicMs();
     const succeeded = new Promise<void>((resolve) => {
       const onSuccess = (): void => {

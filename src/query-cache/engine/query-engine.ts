@@ -11,11 +11,12 @@ import { ChangeLog } from "../change-log.ts";
 import { closedError, Database } from "../database.ts";
 import { type CatchUpState, Follower } from "../follower.ts";
 import { Freshness } from "../freshness.ts";
-import { AutoInstaller } from "../install/auto-installer.ts";
+import { AutoInstaller, type InstallerParts } from "../install/auto-installer.ts";
 import { install, uninstall } from "../install/install.ts";
 import { Objects } from "../objects.ts";
 import { QueryReader } from "../query-reader.ts";
 import { bypassWarning, QueryWarnings } from "../query-warnings.ts";
+import type { Refusal } from "../refusals.ts";
 import { SharedPosition } from "../shared-position.ts";
 import { Signals, SignalWatcher } from "../signals.ts";
 import { StrandedWriters } from "../stranded-writers.ts";
@@ -126,6 +127,10 @@ export class QueryEngine {
     this.#attachment?.freshness.suspend("rows");
   }
 
+  takeWindow(): ReturnType<InstallerParts["takeWindow"]> {
+    return { figures: this.#attachment?.takeWindow() ?? {}, needed: [...this.reader.neededTables] };
+  }
+
   sync(): Promise<void> {
     return keptAlive(this.#runtime, this.#sync());
   }
@@ -149,10 +154,8 @@ export class QueryEngine {
       used.reduce((sum, { follower }) => sum + follower[figure], 0);
     const coverage = state instanceof Error ? undefined : state?.coverage;
     const outage = failure ?? (state instanceof Error ? state : this.stranded.check());
-    const bypasses = outage
-      ? [bypassWarning(outage.message)]
-      : (coverage?.gaps.map(({ error, table }) => bypassWarning(error.message, `Queries of ${table}`)) ?? []);
-    const isUnexpected = (problem: string): boolean => !this.warnings.isExpected(problem);
+    const bypasses = outage ? [{ error: outage, table: undefined }] : (coverage?.gaps ?? []);
+    const isUnexpected = (problem: Refusal): boolean => !this.warnings.isExpected(problem);
     const { attached, results, tables, statements, ...answer } = attachment?.status(advisorOf(this)) ?? {};
     return {
       ...answer,
@@ -162,8 +165,12 @@ export class QueryEngine {
       resets: total("resets"),
       bypassed_reads: this.warnings.bypassedReads,
       warnings: bypasses
-        .concat(coverage?.warnings ?? [], attachment?.warnings ?? [])
-        .filter(isUnexpected)
+        .filter(({ error }) => isUnexpected(error))
+        .map(({ error, table }) => bypassWarning(error, table && `Queries of ${table}`))
+        .concat(
+          coverage?.warnings.filter(isUnexpected).map(({ message }) => message) ?? [],
+          attachment?.warnings ?? [],
+        )
         .concat(this.installer?.problems.warnings ?? [], this.reader.factories.warnings),
       ...(attachment && { attached, results, tables, statements }),
     };

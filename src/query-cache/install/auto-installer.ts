@@ -7,16 +7,24 @@ import type { PostgresTarget } from "../../coordination/postgres/url.ts";
 import { Database } from "../database.ts";
 import type { Objects } from "../objects.ts";
 import type { QueryWarnings } from "../query-warnings.ts";
-import type { AutoTables } from "../tables.ts";
+import type { Refusal } from "../refusals.ts";
+import type { TableFigures } from "../statistics/savings.ts";
+import type { AutoTables, QualifiedName } from "../tables.ts";
 import { AutoPlanner, type TableRequest, tablesMax } from "./auto-planner.ts";
 import { AutoProblems } from "./auto-problems.ts";
 import { autoGuardSql, runInstallation } from "./backups.ts";
+import { Ledger, windowMs } from "./ledger.ts";
+import { LosingTables } from "./losing-tables.ts";
 import { RequestPauses } from "./request-pauses.ts";
 
 export interface InstallerParts {
   readonly target: PostgresTarget;
   readonly objects: Objects;
   readonly warnings: QueryWarnings;
+  /** The connection of the catch-ups. */
+  readonly database: Database;
+  /** The figures since the last call, and the tables on which results of `getOrSet` depend. */
+  takeWindow(): { figures: Record<string, TableFigures>; needed: string[] };
   /** Makes all processes use the new triggers. */
   sync(): Promise<void>;
 }
@@ -36,6 +44,9 @@ export class AutoInstaller {
   readonly #runtime: Runtime;
   readonly #planner: AutoPlanner;
   readonly #pauses: RequestPauses;
+  readonly #ledger: Ledger;
+  readonly #losing = new LosingTables();
+  #reviewTimer: Timer;
   #requests = new Map<string, TableRequest>();
   #fingerprint: string | undefined;
   /** Set from scheduling until the end of a run. */
@@ -52,7 +63,43 @@ export class AutoInstaller {
     this.#parts = parts;
     this.#runtime = runtime;
     this.#pauses = new RequestPauses(runtime);
-    this.#planner = new AutoPlanner(parts.objects, auto, this.problems);
+    this.#ledger = new Ledger(parts.objects, auto.except, runtime);
+    this.#planner = new AutoPlanner(parts.objects, auto, this.problems, this.#ledger);
+    this.#reviewTimer = runtime.after(windowMs, () => void this.review());
+  }
+
+  /** By table name. */
+  get advice(): Map<string, string> {
+    const removed =
+      "it has lost its triggers for a while, because they cost more than they saved: to end the retries, add it to except";
+    return new Map([
+      ...this.#ledger.removed.map((table) => [table, removed] as const),
+      ...this.problems.advice,
+    ]);
+  }
+
+  refusalOf(table: QualifiedName): Refusal | undefined {
+    return this.#planner.refusalOf(table);
+  }
+
+  /** Ends a window: publishes its figures, and removes triggers that don't pay. Never rejects. */
+  async review(): Promise<void> {
+    const [ledger, losing, { database }] = [this.#ledger, this.#losing, this.#parts];
+    const { figures, needed } = this.#parts.takeWindow();
+    const mayLose = losing.addWindow(figures);
+    ledger.own = { ...ledger.own, needed, figures: losing.own };
+    try {
+      await ledger.renew(database);
+      if (mayLose) await ledger.read(database);
+      losing.judge(ledger.others.map((other) => other.figures));
+      if (ledger.hasRecentRemoval) losing.reset();
+      if (this.#planner.removalsOf(losing.tables).length > 0) this.#schedule(0);
+    } catch {
+      // The catch-ups report an outage.
+      losing.reset();
+    }
+    this.#reviewTimer.cancel();
+    if (!this.#isClosed) this.#reviewTimer = this.#runtime.after(windowMs, () => void this.review());
   }
 
   requestForStatement(sqlNames: readonly string[]): void {
@@ -76,6 +123,7 @@ export class AutoInstaller {
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();
+    this.#reviewTimer.cancel();
     void this.#database?.close();
   }
 
@@ -127,9 +175,9 @@ export class AutoInstaller {
     await database.query(autoGuardSql(objects, true));
     for (const table of this.#postponed) this.problems.advice.delete(table);
     this.#postponed.clear();
-    const { steps, isBehind } = await this.#planner.plan(database, requests);
+    const { steps, isBehind } = await this.#planner.plan(database, requests, this.#losing.tables);
     let [isDone, hasChanged] = [true, false];
-    for (const { table, sql, onDone } of steps) {
+    for (const { table, sql, method, onDone } of steps) {
       try {
         const guarded = `SET LOCAL lock_timeout = 1; ${sql}${autoGuardSql(objects, false)}`;
         await runInstallation(database, objects, warnings, guarded);
@@ -144,11 +192,13 @@ export class AutoInstaller {
         if (this.#failures >= quietFailures)
           this.problems.advice.set(
             table,
-            `run queries.install(${JSON.stringify([table])}), which waits for its lock. So far, ${problem}`,
+            `run queries.${method}(${JSON.stringify([table])}), which waits for its lock. So far, ${problem}`,
           );
       }
     }
     this.problems.clear("");
+    // Another application may be about to add the triggers that `except` forbids.
+    await this.#ledger.renew(database).catch(() => {});
     if (hasChanged || isBehind) await this.#parts.sync().catch(() => {});
     return isDone;
   }

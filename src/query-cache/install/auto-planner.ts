@@ -5,10 +5,12 @@ import { obstacleOf } from "../coverage.ts";
 import type { Database } from "../database.ts";
 import type { Objects } from "../objects.ts";
 import { missingGrantsOf } from "../privileges.ts";
-import { type AutoTables, isExcepted, keyColumnsOf } from "../tables.ts";
+import { type Refusal, unwatchedBecause, unwatchedCauses } from "../refusals.ts";
+import { type AutoTables, isExcepted, keyColumnsOf, type QualifiedName } from "../tables.ts";
 import type { AutoProblems } from "./auto-problems.ts";
 import { tempFileLimitsOf } from "./install.ts";
 import { autoInstallSql, grantFunctionsSql, ownershipSql, uninstallTablesSql } from "./install-sql.ts";
+import type { Ban, Ledger } from "./ledger.ts";
 import { outdatedSql } from "./plan-sql.ts";
 
 /** The tables of one statement, which need triggers only if all can have them, or one table that `reads` names. */
@@ -21,11 +23,15 @@ export interface TableRequest {
 interface Step {
   readonly table: string;
   readonly sql: string;
+  /** The method that does the same, but waits for its lock. */
+  readonly method: "install" | "uninstall";
   onDone?(): void;
 }
 
 /** Each table adds about 0.2 ms to a check of the catalog. */
 export const tablesMax = 500;
+/** Dropping a trigger conflicts with readers too, so a busy table's lock is almost never free. They queue for this long. */
+const removalWaitMs = 50;
 
 export class AutoPlanner {
   readonly #objects: Objects;
@@ -33,25 +39,49 @@ export class AutoPlanner {
   readonly #problems: AutoProblems;
   /** The tables that the role may not alter. */
   readonly #denied = new Map<string, CatalogTable>();
-  /** A process removes a table's triggers only once, so that two applications don't keep undoing each other's work. */
-  readonly #removed = new Set<string>();
+  readonly #ledger: Ledger;
+  /** Why the last plan that was asked for a table couldn't give it triggers, beyond what the ledger says. */
+  readonly #refusals = new Map<string, Refusal>();
+  /** The tables whose triggers were manual in the last plan, or belonged to another role. */
+  #kept: readonly string[] = [];
   /** The excepted tables that had triggers in the last plan. */
   #excepted: readonly CatalogTable[] = [];
 
-  constructor(objects: Objects, auto: AutoTables, problems: AutoProblems) {
+  constructor(objects: Objects, auto: AutoTables, problems: AutoProblems, ledger: Ledger) {
+    this.#ledger = ledger;
     this.#objects = objects;
     this.#auto = auto;
     this.#problems = problems;
+  }
+
+  /** Why a table doesn't get triggers, however often its statements repeat. */
+  refusalOf(table: QualifiedName): Refusal | undefined {
+    const cause = this.#exclusionOf(table, false);
+    if (cause !== undefined) return unwatchedBecause(cause, table.name);
+    return this.#refusals.get(table.name);
+  }
+
+  /** The tables that should lose their triggers now: the excepted ones, and the first of `losing` that can. */
+  removalsOf(losing: readonly string[]): [table: string, cause: Ban["cause"]][] {
+    const ledger = this.#ledger;
+    const mayRemove = (table: string): boolean => !this.#kept.includes(table) && !ledger.banOf(table);
+    const excepted = this.#excepted.map(({ name }) => name).filter(mayRemove);
+    if (excepted.length > 0) return excepted.map((table) => [table, "except"]);
+    const worst = losing.find((table) => mayRemove(table) && !ledger.isNeeded(table));
+    return worst === undefined || ledger.hasRecentRemoval ? [] : [[worst, "removed"]];
   }
 
   /** `isBehind`: another process has already installed triggers that this one has asked for. */
   async plan(
     database: Database,
     requests: readonly TableRequest[],
+    losing: readonly string[],
   ): Promise<{ steps: Step[]; isBehind: boolean }> {
     const objects = this.#objects;
     const sqlNames = requests.flatMap((request) => request.sqlNames);
     const catalog = await new ChangeLog(database, objects, keyColumnsOf(sqlNames)).describe();
+    // A ban commits with its removal, so this order never shows a table without either.
+    await this.#ledger.read(database);
     const { own, manual, lacks_grants } = (await database.query(ownershipSql(objects)))!;
     const isIn = (oids: string, { members }: CatalogTable): boolean =>
       members.some((oid) => oids.includes(`"${oid}"`));
@@ -74,31 +104,61 @@ export class AutoPlanner {
     const wanted = new Set(requests.flatMap((request) => this.#tablesOf(request, catalog)));
     const missing = [...wanted].filter((table) => !watched.includes(table));
     const added = await this.#allowed(database, this.#withinLimit(missing, watched.length));
+    for (const table of missing)
+      if (!added.includes(table)) this.#refusals.set(table.name, unwatchedBecause("hasAdvice", table.name));
     const outdated = await this.#outdated(
       database,
       watched.filter((table) => isIn(own!, table)),
     );
-    const removed = excepted.filter(
-      (table) => isIn(own!, table) && !isIn(manual!, table) && !this.#removed.has(table.name),
-    );
-    const steps = [
-      ...(lacks_grants === "t" ? [{ table: "the watched tables", sql: grantFunctionsSql(objects) }] : []),
-      ...[...added, ...outdated].map((table) => ({
-        table: table.name,
-        sql: autoInstallSql(objects, table.name, database.target.user, !isIn(manual!, table)),
-      })),
-      ...removed.map(({ name }) => ({
-        table: name,
-        sql: uninstallTablesSql(objects, [name], 0),
-        onDone: () => void this.#removed.add(name),
-      })),
+    this.#kept = logged.filter((table) => !isIn(own!, table) || isIn(manual!, table)).map(({ name }) => name);
+    const removals = this.removalsOf(losing.filter((table) => watched.some(({ name }) => name === table)));
+    const method = "install";
+    const steps: Step[] = [
+      ...(lacks_grants === "t"
+        ? [{ table: "the watched tables", sql: grantFunctionsSql(objects), method } as const]
+        : []),
+      ...[...added, ...outdated].map(
+        (table) =>
+          ({
+            table: table.name,
+            sql: autoInstallSql(objects, table.name, database.target.user, !isIn(manual!, table)),
+            method,
+          }) as const,
+      ),
+      ...removals.map(([table, cause]) => this.#removal(table, cause)),
     ];
     return { steps, isBehind: missing.length < wanted.size };
+  }
+
+  #removal(table: string, cause: Ban["cause"]): Step {
+    const { sql, onDone } = this.#ledger.ban(table, cause);
+    return {
+      table,
+      sql: uninstallTablesSql(this.#objects, [table], 1, removalWaitMs) + sql,
+      method: "uninstall",
+      onDone,
+    };
+  }
+
+  /** A ban doesn't apply to a table in `reads`, because the figures lack what `getOrSet` saves. */
+  #exclusionOf(
+    table: QualifiedName,
+    isInReads: boolean,
+  ): "except" | "exceptElsewhere" | "removed" | undefined {
+    if (isExcepted(this.#auto, table)) return "except";
+    if (this.#ledger.others.some((other) => isExcepted(other, table))) return "exceptElsewhere";
+    return !isInReads && this.#ledger.banOf(table.name)?.cause === "removed" ? "removed" : undefined;
   }
 
   #tablesOf({ sqlNames, isInReads }: TableRequest, catalog: readonly CatalogTable[]): CatalogTable[] {
     const tables = sqlNames.map((name) => catalog.find(({ requested_as }) => requested_as.includes(name)));
     const obstacle = tables.map((table) => this.#obstacleOf(table, isInReads)).find(Boolean);
+    for (const table of tables) {
+      const lasting = table && obstacleOf(table);
+      if (lasting !== undefined)
+        this.#refusals.set(table!.name, { message: `${table!.name} ${lasting}`, refusal: "unsupported" });
+      else if (table !== undefined) this.#refusals.delete(table.name);
+    }
     const [name] = sqlNames as [string];
     if (isInReads && obstacle === undefined) this.#problems.clear(name);
     else if (isInReads)
@@ -108,7 +168,8 @@ export class AutoPlanner {
 
   #obstacleOf(table: CatalogTable | undefined, isInReads: boolean): string | undefined {
     if (table === undefined) return "doesn't exist: check its schema and letter case";
-    if (isExcepted(this.#auto, table)) return "is in except";
+    const exclusion = this.#exclusionOf(table, isInReads);
+    if (exclusion !== undefined) return unwatchedCauses[exclusion];
     if (/^(pg_|information_schema$)/.test(table.schema) || table.relation.startsWith("ringcache_"))
       return "is a system table";
     return table.has_row_security && !isInReads ? "has row-level security" : obstacleOf(table);
@@ -175,6 +236,7 @@ export class AutoPlanner {
   }
 
   #clear(table: string): void {
+    this.#refusals.delete(table);
     this.#problems.clear(table);
     if (this.#denied.delete(table) && this.#denied.size === 0) this.#problems.clear("denied");
   }

@@ -9,7 +9,7 @@ import { hashesSql, triggerBodySql } from "./trigger-sql.ts";
 
 /** Marks a schema that `uninstall` may drop. */
 const schemaComment = "Created for ringcache/postgres";
-/** Marks the triggers that `except` may remove. */
+/** Marks the triggers that `"auto"` may remove. */
 const autoComment = "Added automatically by ringcache/postgres";
 /** An advisory lock that serializes concurrent installs and uninstalls. The key is arbitrary. */
 const installLockSql = "PERFORM pg_advisory_xact_lock(1919512167, 1);";
@@ -19,10 +19,10 @@ const planned =
 
 /**
  * Locks the tables of the query `locks`, which has the columns `relation` and `mode`. Writers queue behind a waiting lock, so
- * each attempt takes at most 500 ms. That is also less than the default `deadlock_timeout`, which could abort a writer.
+ * each attempt takes at most `waitMs`. That is also less than the default `deadlock_timeout`, which could abort a writer.
  * With 0 attempts, it doesn't wait at all. Nor does an attempt during a dump, whose parallel workers fail behind a waiting lock.
  */
-function lockAll(locks: string, attempts = 10): string {
+function lockAll(locks: string, attempts = 10, waitMs = 500): string {
   if (attempts === 0) return `FOR item IN ${locks} LOOP ${lockOne("item", "'NOWAIT'")} END LOOP;`;
   return `DECLARE usual_timeout text := current_setting('lock_timeout'); deadline timestamptz; wanted record; no_wait text;
   BEGIN
@@ -33,7 +33,7 @@ function lockAll(locks: string, attempts = 10): string {
       EXCEPTION WHEN insufficient_privilege THEN NULL;
       END;
       BEGIN
-        deadline := clock_timestamp() + interval '500 ms';
+        deadline := clock_timestamp() + interval '${waitMs} ms';
         FOR wanted IN ${locks} LOOP
           PERFORM set_config('lock_timeout', greatest(1, date_part('epoch', deadline - clock_timestamp()) * 1000)::int::text, true);
           ${lockOne("wanted", "no_wait")}
@@ -60,6 +60,7 @@ function lockOne(row: string, option: string): string {
 /** For a migration: {@link addMissingSql}, and then {@link upgradeSql} unless that fails. */
 export function installSql(objects: Objects, tables: readonly WatchedTable[], role: string): string {
   return block(`${addMissing(objects, tables, role)}
+  ${unmark(objects, tables)}
   BEGIN
     ${upgrade(objects, tables, 3)}
   EXCEPTION WHEN OTHERS OR query_canceled THEN RAISE WARNING 'ringcache has not upgraded its triggers, which still work: %', SQLERRM;
@@ -68,7 +69,7 @@ export function installSql(objects: Objects, tables: readonly WatchedTable[], ro
 
 /** Adds what is missing for these tables, and lets `role` read the log if that role exists. */
 export function addMissingSql(objects: Objects, tables: readonly WatchedTable[], role: string): string {
-  return block(addMissing(objects, tables, role));
+  return block(`${addMissing(objects, tables, role)} ${unmark(objects, tables)}`);
 }
 
 /** Upgrades the log, its prune function, and those triggers of these tables that work but predate a column or a release. */
@@ -118,6 +119,15 @@ function deniedFunctionsSql({ triggerFunctions }: Objects): string {
 function grantFunctions(objects: Objects): string {
   return `FOR item IN ${deniedFunctionsSql(objects)} LOOP
     EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', item.signature, item.grantee);
+  END LOOP;`;
+}
+
+/** Makes automatic triggers manual, because an application that lists their tables wouldn't add them again. */
+function unmark({ triggerFunctions }: Objects, tables: readonly WatchedTable[]): string {
+  return `FOR item IN SELECT tgname, tgrelid::regclass FROM pg_trigger
+    WHERE tgrelid = ANY (${textArray(tables.map(({ sqlName }) => sqlName))}::regclass[]) AND tgfoid IN (${triggerFunctions})
+      AND obj_description(oid, 'pg_trigger') = '${autoComment}' AND ${isOwnerSql("tgrelid")} LOOP
+    EXECUTE format('COMMENT ON TRIGGER %I ON %s IS NULL', item.tgname, item.tgrelid);
   END LOOP;`;
 }
 
@@ -272,6 +282,7 @@ export function uninstallTablesSql(
   { log, triggerFunctions }: Objects,
   sqlNames: readonly string[],
   attempts?: number,
+  waitMs?: number,
 ): string {
   const triggers = "pg_trigger WHERE oid = ANY (unwanted)";
   return `DO $ringcache$
@@ -281,7 +292,7 @@ BEGIN
   WITH RECURSIVE members (oid) AS (SELECT unnest(${textArray(sqlNames)})::regclass::oid
     UNION SELECT inhrelid FROM members JOIN pg_inherits ON inhparent = oid)
   SELECT array_agg(oid) INTO unwanted FROM pg_trigger WHERE tgrelid IN (TABLE members) AND tgfoid IN (${triggerFunctions});
-  ${lockAll(`SELECT DISTINCT tgrelid::regclass AS relation, 'ACCESS EXCLUSIVE' AS mode FROM ${triggers}`, attempts)}
+  ${lockAll(`SELECT DISTINCT tgrelid::regclass AS relation, 'ACCESS EXCLUSIVE' AS mode FROM ${triggers}`, attempts, waitMs)}
   ${dropTriggers(triggers)}
   BEGIN
     INSERT INTO ${log} (xid, relation) SELECT pg_current_xact_id(), 0 WHERE unwanted IS NOT NULL;

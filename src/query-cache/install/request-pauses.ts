@@ -1,7 +1,7 @@
 /** Makes the requests for the same triggers rarer while they don't help. A key includes the catalog's version, so DDL ends a pause. */
 import { backoff } from "../../base/backoff.ts";
+import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { RecentMap } from "../recent-map.ts";
 
 const pauseMs = backoff({ firstMs: 1_000, maxMs: 600_000 });
 

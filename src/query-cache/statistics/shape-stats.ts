@@ -1,4 +1,5 @@
 import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
+import type { Refusal } from "../refusals.ts";
 import { FastTime } from "./fast-time.ts";
 import { rounded } from "./savings.ts";
 
@@ -12,8 +13,9 @@ export class ShapeStats {
   /** The tables of the latest analysis: as `status` shows them, and only their names. */
   tables: readonly string[] = [];
   tableNames: readonly string[] = [];
-  /** Why the latest call couldn't use the cache. */
-  reason: string | undefined;
+  /** Why the latest call couldn't use the cache: as it was first refused, and as the status explains that. */
+  refusal: Refusal | undefined;
+  #reason: string | undefined;
   readonly time: FastTime = new FastTime();
   readonly #statement: string;
   readonly #misses = new Map<string, number>();
@@ -37,16 +39,17 @@ export class ShapeStats {
   recordHit(savedMs: number): void {
     this.#hits++;
     this.#callsWithoutHit = 0;
-    this.reason = undefined;
+    this.refusal = undefined;
     this.#savedMs += Math.max(0, savedMs);
   }
 
-  /** Counts a call that goes to the database: because it can't use the cache, or else because it has no current result. */
-  recordMiss(why: string, isRefusal: boolean): void {
+  /** Counts a call that goes to the database: because of a `refusal`, or else because it has no current result. */
+  recordMiss(why: string, refusal?: Refusal): void {
     const misses = this.#misses;
     const key = misses.has(why) || misses.size < missReasonsMax ? why : "other reasons";
     misses.set(key, (misses.get(key) ?? 0) + 1);
-    this.reason = isRefusal ? why : undefined;
+    this.refusal = refusal;
+    this.#reason = why;
   }
 
   status(): StatementStatus {
@@ -57,7 +60,7 @@ export class ShapeStats {
       hit_rate: this.#hits / this.calls,
       saved_ms: rounded(this.#savedMs),
       tables: this.tables,
-      ...(this.reason !== undefined && { reason: this.reason }),
+      ...(this.refusal !== undefined && { reason: this.#reason! }),
       misses: Object.fromEntries([...this.#misses].sort(([, a], [, b]) => b - a)),
     };
   }

@@ -8,7 +8,13 @@ export type { StatementStatus, TableStatus };
 export interface QueryCacheStatus {
   /** The share of all statements, including writes, that were hits. From 0 to 1. Present only after `attach`. */
   readonly hit_rate?: number;
-  /** An estimate of the time that hits have saved, minus all costs in `time`. Negative if the cache costs time. */
+  /** The hits, and an estimate of the time that they would have taken in the database, with their round trips. Requests gain less. */
+  readonly avoided?: { readonly statements: number; readonly database_ms: number };
+  /** Estimates of what `attach` has cost this process and the database. */
+  readonly costs?: Readonly<Record<"interception_ms" | "trigger_ms" | "signal_ms" | "catch_up_ms", number>>;
+  /** Present if `costs` exceed the database time avoided. */
+  readonly advice?: string;
+  /** The first term of `time`, minus the others. It omits some costs, and isn't request time, so prefer `avoided` and `costs`. */
   readonly net_saved_ms?: number;
   /** The terms of `net_saved_ms`. `trigger_ms` is the sum of those in `tables`, and `wait_ms` is what writes have waited for signals. */
   readonly time?: Readonly<Record<"saved_ms" | "miss_ms" | "trigger_ms" | "wait_ms", number>>;
@@ -32,6 +38,10 @@ export interface QueryCacheStatus {
   readonly tables?: readonly TableStatus[];
   /** The 50 busiest statements, most calls first. Present only after `attach`. */
   readonly statements?: readonly StatementStatus[];
+}
+
+export function costMsOf(costs: NonNullable<QueryCacheStatus["costs"]>): number {
+  return costs.interception_ms + costs.trigger_ms + costs.signal_ms + costs.catch_up_ms;
 }
 
 type Statuses = readonly QueryCacheStatus[];

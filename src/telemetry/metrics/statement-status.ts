@@ -6,7 +6,7 @@ export interface StatementStatus {
   readonly hits: number;
   /** From 0 to 1. */
   readonly hit_rate: number;
-  /** An estimate of the time that the hits have saved. */
+  /** An estimate of the database time that the hits have avoided, minus their lookups. */
   readonly saved_ms: number;
   /** What it depends on: `public.products` for a whole table, or `public.products (id)` for rows selected by a column. */
   readonly tables: readonly string[];
@@ -24,9 +24,13 @@ export interface TableStatus {
   readonly hits: number;
   /** The statements in the change log, from all writers. Every process counts the same ones. */
   readonly writes: number;
-  /** What the hits of those statements have saved, minus their misses and its triggers and waits. Negative if it costs time. */
+  /** The database time that those hits have avoided. */
+  readonly avoided_ms?: number;
+  /** The cost of those statements' lookups, and of the triggers, signals and catch-ups of its writes. */
+  readonly cost_ms?: number;
+  /** The table's part of the status's `net_saved_ms`. */
   readonly net_saved_ms: number;
-  /** The part of those costs that is estimated from `writes`. */
+  /** The part of the costs that is estimated from `writes`. */
   readonly trigger_ms: number;
   /** What to change, if anything. */
   readonly advice?: string;

@@ -88,14 +88,16 @@ test("status and the dashboard begin with the figures of members and clients, an
     });
   const { code, stdout } = await status("shop");
   expect(code).toBe(0);
-  expect(stdout).toMatch(new RegExp(`^query cache +[\\d.]+% of ${calls} statements hit; .*estimated`));
+  expect(stdout).toMatch(
+    new RegExp(`^query cache +avoided [\\d.]+% of ${calls} statements and about .* of costs`),
+  );
   expect(stdout).toMatch(/ 2 × invalidated by an update of public\.products\.price\n/);
   expect(stdout).toMatch(/\npublic\.products +4 +1 /);
   expect(stdout).toContain(`\nwarning         ${warning}\n`);
 
   const watched = await visit("shop");
   const { page } = watched;
-  await page.locator("#answer", { hasText: `of ${calls} statements hit` }).waitFor();
+  await page.locator("#answer", { hasText: `of ${calls} statements avoided` }).waitFor();
   expect(await page.locator("#queries .warnings li").allTextContents()).toEqual([`⚠ ${warning}`]);
   expect((await page.locator("#tables tbody tr > *").allTextContents()).slice(0, 3)).toEqual([
     "public.products",
@@ -120,6 +122,9 @@ test("a query cache's panel and warnings come and go with it, and long lists lea
       database: "shop",
       attached: { calls: 1_000, hits: 250 },
       time: { saved_ms: 900, miss_ms: 300, trigger_ms: 2_000, wait_ms: 100 },
+      avoided: { statements: 250, database_ms: 950 },
+      costs: { interception_ms: 300, trigger_ms: 2_000, signal_ms: 100, catch_up_ms: 100 },
+      advice: "remove <b>the flag</b>",
       warnings: many(30, (i) => `the table <b>${i}</b> doesn't exist: `.padEnd(250, "check its schema, ")),
       tables: many(200, (i) => ({
         ...{ table: `<img>\u202e${i}`, hits: 1, writes: 5, net_saved_ms: -7.5, trigger_ms: 10 },
@@ -136,15 +141,18 @@ test("a query cache's panel and warnings come and go with it, and long lists lea
   });
   await page.locator("#answer").waitFor();
   expect(await page.locator("#answer > *").allTextContents()).toEqual([
-    "25 % of 1,000 statements hit",
-    "Costs 1.5 s more than it saves, estimated",
-    "Hits saved 900 ms. Misses cost 300 ms, triggers 2 s and waits 100 ms.",
+    "25 % of 1,000 statements avoided",
+    "950 ms of database time avoided",
+    "2.5 s of costs",
+    "Interception 300 ms, triggers 2 s, signals 100 ms and catch-ups 100 ms. All times are estimates, and requests gain less.",
   ]);
+  expect(await page.locator("#advice").textContent()).toBe("Advice: remove <b>the flag</b>");
   expect(await page.locator("#tables tbody tr:first-child > *").allTextContents()).toEqual([
     "<img>\\u202e199",
     "1",
     "5",
-    "−7.5 ms",
+    "2.5 ms",
+    "10 ms",
     "add <img> to `except`",
   ]);
   expect(await page.locator("#statements tr:first-child li").allTextContents()).toEqual([
@@ -187,6 +195,6 @@ test("beside a 0.7.0 member, only the statements are reported, and the rest once
   await old.run((cache) => cache.close());
   const finish = ["upgrade", "--finish", "--coordination", server.url, "--platform", "mixed"];
   await expect.poll(() => ask(finish)).toMatchObject({ code: 0 });
-  await page.locator("#answer", { hasText: "75 % of 4 statements hit" }).waitFor();
+  await page.locator("#answer", { hasText: "75 % of 4 statements avoided" }).waitFor();
   expect(await cells()).toEqual(["4", "75 %", "1 ms", "–", "1 × first call"]);
 });

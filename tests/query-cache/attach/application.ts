@@ -43,6 +43,9 @@ export async function attach(
   liftBudget();
   const defaults = { url: ofNewProcess(shop.urlFor()), tables: ["products", "categories"], maxLag: "1h" };
   const queries = queryCache(shop.cache, { ...defaults, ...options } as QueryCacheOptions);
+  const engine = [...Object(shop.cache)[Symbol.for("ringcache.queryBackend")](8).host.queryCaches].at(-1);
+  /** Ends a window of `tables: "auto"`. */
+  const review = (): Promise<void> => engine.installer.review();
   if (options.tables !== "auto") await queries.install();
   await queries.attach(pg);
   const connect = async (config: Pg.ClientConfig = {}) => {
@@ -79,5 +82,5 @@ export async function attach(
     const own = queries.status().statements!.filter((each) => !before.includes(JSON.stringify(each)));
     expect(own.map(({ reason }) => reason).join(), JSON.stringify(query).slice(0, 200)).toMatch(why);
   };
-  return { pg, queries, connect, client, hits, reasons, rows, isHit, cached, expectRefused };
+  return { pg, queries, connect, client, hits, reasons, rows, isHit, cached, expectRefused, review };
 }

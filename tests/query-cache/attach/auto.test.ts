@@ -1,19 +1,12 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { queryCache } from "../../../src/adapters/postgres.ts";
 import { AutoPlanner } from "../../../src/query-cache/install/auto-planner.ts";
-import { loads, type Shop, useServer } from "../shop.ts";
+import { loads, useServer, watched } from "../shop.ts";
 import { type Application, attach, bySeven } from "./application.ts";
 
 const { empty } = useServer();
 const patiently = { interval: 20, timeout: 20_000 };
 const allCategories = "SELECT name FROM categories ORDER BY id";
-
-async function watched(shop: Shop): Promise<string[]> {
-  const rows = await shop.sql(
-    "SELECT DISTINCT tgrelid::regclass::text AS name FROM pg_trigger WHERE tgname ~ '^ringcache' ORDER BY 1",
-  );
-  return rows.map(({ name }) => name);
-}
 
 /** Repeats the statement until `check` passes. */
 function repeatUntil(app: Application, sql: string, check: () => unknown) {
@@ -150,8 +143,8 @@ test("except removes the triggers that were added automatically, and leaves othe
 
   const app = await attach(shop, { tables: "auto", except: ["products", "public.categories"] });
   await vi.waitFor(async () => expect(await watched(shop)).toEqual(["categories"]), patiently);
-  await app.expectRefused(allCategories, "categories is not a watched table");
-  await app.expectRefused(bySeven, "products is not a watched table");
+  await app.expectRefused(allCategories, "public.categories is in except");
+  await app.expectRefused(bySeven, "public.products is in except");
   expect(adviceFor(app, "public.categories")).toContain('run queries.uninstall(["public.categories"])');
   await app.queries.uninstall(["public.categories"]);
   await vi.waitFor(() => expect(adviceFor(app, "public.categories")).toBeUndefined(), patiently);

@@ -49,7 +49,7 @@ const without = (property: string) => inTree((key, value) => (key === property ?
 const inMentions = (replace: (mention: dependencies.Mention) => Partial<dependencies.Mention>) =>
   wrap(dependencies, "dependenciesOf", (right, ...args) => {
     const plan = right(...args);
-    return typeof plan === "string"
+    return "message" in plan
       ? plan
       : { ...plan, mentions: plan.mentions.map((each) => ({ ...each, ...replace(each) })) };
   });

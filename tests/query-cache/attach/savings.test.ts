@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import type { QueryCacheStatus } from "../../../src/adapters/postgres.ts";
 import { useServer } from "../shop.ts";
 import { type Application, attach, bySeven } from "./application.ts";
 
@@ -30,6 +31,52 @@ test("the status begins with the share of all statements that hit, and the time 
   expect(categories.net_saved_ms).toBeCloseTo(-time.trigger_ms - time.wait_ms, 0);
   expect(products.net_saved_ms).toBeLessThanOrEqual(time.saved_ms);
   expect(products.net_saved_ms).toBeGreaterThan(time.saved_ms - time.miss_ms - 1);
+});
+
+test("the status shows what was avoided beside all costs, which include interception and scheduled catch-ups", async () => {
+  const shop = await empty();
+  const app = await attach(shop, { maxLag: 0.1 });
+  const slow = "SELECT count(*) FROM products, generate_series(1, 200000)";
+  await app.cached(slow);
+  const status = () => app.queries.status() as Required<QueryCacheStatus>;
+  const before = status();
+  const isHigher = () => app.rows(slow).then(() => status().costs.catch_up_ms > before.costs.catch_up_ms);
+  await expect.poll(isHigher).toBe(true);
+  expect(status().costs).toMatchObject({ trigger_ms: 0, signal_ms: 0 });
+  await app.rows("UPDATE categories SET name = 'mate'");
+  await app.queries.sync();
+  const { avoided, costs, attached, time, advice } = status();
+  expect(avoided.statements).toBe(attached.hits);
+  expect(avoided.database_ms).toBeGreaterThanOrEqual(time.saved_ms);
+  for (const term of Object.values(costs)) expect(term).toBeGreaterThan(0);
+  expect(rowOf(app, "products").avoided_ms).toBe(avoided.database_ms);
+  expect(rowOf(app, "categories")).toMatchObject({
+    avoided_ms: 0,
+    cost_ms: expect.toSatisfy((ms) => ms > 0.2),
+  });
+  expect(advice).toBeUndefined();
+});
+
+test("where statements never hit, the status advises removing the flag, unless hits pay or getOrSet is used", async () => {
+  const shop = await empty();
+  const [app, other] = [await attach(shop, { tables: "auto" }), await attach(shop, { tables: "auto" })];
+  for (let id = 0; id < 5_000; id++) {
+    if (id === 4_999) expect(app.queries.status().advice).toBeUndefined();
+    for (const { rows } of [app, other])
+      await rows({ text: "SELECT FROM categories WHERE id = $1", values: [id] });
+  }
+  for (const { queries } of [app, other])
+    expect(queries.status()).toMatchObject({
+      avoided: { statements: 0, database_ms: 0 },
+      advice:
+        "the costs exceed the database time avoided: remove the flag or attach(), and run queries.uninstall()",
+    });
+  const slow = "SELECT count(*) FROM products, generate_series(1, 500000)";
+  await expect
+    .poll(() => app.cached(slow).then(() => app.queries.status().advice), { interval: 1, timeout: 60_000 })
+    .toBeUndefined();
+  await other.queries.getOrSet("all", () => 1, { ttl: "1h", reads: { products: true } });
+  expect(other.queries.status().advice).toBeUndefined();
 });
 
 test("every call that goes to the database has a reason, which names the table and column that have changed", async () => {
@@ -100,6 +147,14 @@ test("a table that getOrSet needs, or that only another application lists, gets 
     await app.rows("UPDATE products SET price = 1; UPDATE categories SET name = ''");
   await app.queries.sync();
   expect(app.queries.status().tables).toEqual([
-    { table: "public.products", hits: 0, writes: 12, net_saved_ms: expect.any(Number), trigger_ms: 1.8 },
+    {
+      table: "public.products",
+      hits: 0,
+      writes: 12,
+      avoided_ms: 0,
+      cost_ms: expect.any(Number),
+      net_saved_ms: expect.any(Number),
+      trigger_ms: 1.8,
+    },
   ]);
 });

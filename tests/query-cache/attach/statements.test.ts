@@ -161,10 +161,10 @@ test("a statement whose result may depend on anything else goes to the database,
   const from = (list: string) => `SELECT ${list} FROM products p`;
   for (const [query, why] of [
     ["SELECT 1", "reads no table"],
-    ["TABLE cheap", "cheap is not a watched table"],
+    ["TABLE cheap", "public.cheap is a view"],
     [from("(SELECT count(*) FROM orders)"), "orders is not a watched table"],
     ["WITH orders AS (TABLE orders) SELECT FROM orders, products", "orders is not a watched table"],
-    ["TABLE pg_am", "pg_am is not a watched table"],
+    ["TABLE pg_am", "pg_am is a system table"],
     ["TABLE secrets", "row-level security"],
     ["TABLE pairs", "type pair[]"],
     ["TABLE links", "type regclass"],

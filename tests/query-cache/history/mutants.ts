@@ -19,7 +19,7 @@ export const serialCursor: Patches = [
     /pg_current_snapshot\(\) AS snapshot/g,
     `concat(pg_current_snapshot(), ',', (SELECT coalesce(max(id), ${idMin}) FROM ${log})) AS snapshot`,
   ],
-  [/xid = ANY \(ARRAY\(SELECT id FROM [^`]*/, `xid = '0' OR head IS NULL AND id > \${running.at(-1)}`],
+  [/xid = ANY \(ARRAY\(SELECT id FROM unnest[^`]*/, `xid = '0' OR head IS NULL AND id > \${running.at(-1)}`],
 ];
 
 /** A process whose budget has run out gets no hits, which would hide the fault. */
