@@ -7,14 +7,14 @@
  * response that differs between the sides in a scenario without writes.
  *
  * `--only` matches an application and a scenario, as in "Payload, repeated reads", or a case that needs neither
- * application: "unlisted writes", "write catch-up", "background cost" and "parser memory".
+ * application: "unlisted writes", "sessions", "write catch-up", "background cost" and "parser memory".
  * The first run installs and seeds the applications in `.artefacts/bench-vendure` and `.artefacts/bench-payload`.
  */
 import { measureBackgroundCost, measureCatchUp } from "./applications/catch-up.mjs";
 import { measureParserMemory } from "./applications/parser-memory.mjs";
 import { payload } from "./applications/payload-requests.mjs";
 import { measureApplication } from "./applications/scenarios.mjs";
-import { measureUnlistedWrites } from "./applications/unlisted-writes.mjs";
+import { measureSmallServers } from "./applications/small-servers.mjs";
 import { vendure } from "./applications/vendure-requests.mjs";
 
 /** @typedef {{ rounds: number, seconds: number, warmUpSeconds: number, only: RegExp, printsStatements: boolean }} Plan */
@@ -26,7 +26,7 @@ export async function run(plan) {
     ...(await measureBackgroundCost(plan)),
     ...(await measureApplication(vendure, plan)),
     ...(await measureApplication(payload, plan)),
-    ...(await measureUnlistedWrites(plan)),
+    ...(await measureSmallServers(plan)),
     ...(await measureCatchUp(plan)),
     ...(await measureParserMemory(plan)),
   ];

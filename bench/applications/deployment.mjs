@@ -33,19 +33,19 @@ function ready(worker) {
   });
 }
 
-/** @type {(options: { program: string, count: number, url: string, isAttached: boolean, preloads?: string[], variables?: Record<string, string> }, defer: Defer) => Promise<Worker[]>} */
+/** @type {(options: { program: string, count: number, url: string, isAttached: boolean, usesNats?: boolean, preloads?: string[], variables?: Record<string, string> }, defer: Defer) => Promise<Worker[]>} */
 export async function startWorkers(
-  { program, count, url, isAttached, preloads = ["./attach.mjs"], variables },
+  { program, count, url, isAttached, usesNats = true, preloads = ["./attach.mjs"], variables },
   defer,
 ) {
   const env = { ...variables, NODE_ENV: "production", DATABASE_URL: url };
   const execArgv = ["--import", import.meta.resolve("../support/serve.mjs")];
-  if (isAttached) {
+  if (isAttached && usesNats) {
     const nats = await startNats();
     defer(nats.stop);
     env.RINGCACHE_COORDINATION = nats.url;
-    for (const preload of preloads) execArgv.push("--import", import.meta.resolve(preload));
   }
+  if (isAttached) for (const preload of preloads) execArgv.push("--import", import.meta.resolve(preload));
   const workers = await Promise.all(
     Array.from({ length: count }, async () => {
       const port = await freePort();
@@ -84,10 +84,10 @@ async function startDelayProxy(url, defer) {
 /**
  * Starts one side of a comparison: a seeded database and its workers.
  *
- * @param {{ program: string, count: number, seed: (postgres: PostgresServer) => Promise<unknown>, isAttached: boolean, isDelayed?: boolean }} options
+ * @param {{ program: string, count: number, seed: (postgres: PostgresServer) => Promise<unknown>, isAttached: boolean, usesNats?: boolean, isDelayed?: boolean }} options
  * @param {Defer} defer
  */
-export async function deploy({ program, count, seed, isAttached, isDelayed }, defer) {
+export async function deploy({ program, count, seed, isAttached, usesNats, isDelayed }, defer) {
   const postgres = await startPostgres([
     "shared_buffers = 128MB",
     "shared_preload_libraries = pg_stat_statements",
@@ -100,7 +100,8 @@ export async function deploy({ program, count, seed, isAttached, isDelayed }, de
   const url = isDelayed ? await startDelayProxy(postgres.url, defer) : postgres.url;
   const preloads = ["ringcache/postgres/register", "./report-status.mjs"];
   return {
-    workers: await startWorkers({ program, count, url, isAttached, preloads }, defer),
+    isAttached,
+    workers: await startWorkers({ program, count, url, isAttached, usesNats, preloads }, defer),
     database: { cpuMicros: () => postgresCpuMicros(postgres) },
     /** Includes ringcache's own statements, except those inside triggers. */
     async countStatements() {

@@ -8,11 +8,13 @@ export async function countHits(workers) {
   return { hits: total("hits"), calls: total("calls") };
 }
 
-/** @type {(workers: import("./deployment.mjs").Worker[]) => Promise<number>} The workers' own estimate. */
-export async function netSavedMs(workers) {
-  return sum(
-    await Promise.all(workers.map(async (worker) => (await worker.call("queryStatus")).net_saved_ms ?? 0)),
-  );
+/** @type {(workers: import("./deployment.mjs").Worker[]) => Promise<{ avoidedMs: number, costMs: number }>} The workers' own estimates. */
+export async function estimatesOf(workers) {
+  const statuses = await Promise.all(workers.map((worker) => worker.call("queryStatus")));
+  return {
+    avoidedMs: sum(statuses.map(({ avoided }) => avoided?.database_ms ?? 0)),
+    costMs: sum(statuses.flatMap(({ costs }) => Object.values(costs ?? {}))),
+  };
 }
 
 /**

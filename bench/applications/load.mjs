@@ -43,6 +43,7 @@ export async function sendAll(workers, requests, inFlight, seed) {
     operations: requests.length,
     mean: sum(latencies) / latencies.length,
     p99: percentile(latencies, 0.99),
+    latencies,
     bodies,
   };
 }

@@ -12,6 +12,7 @@ export const payload = {
   name: "Payload",
   perSecond: 200,
   latencyTarget: 0.7,
+  changingTarget: 0.95,
   zipfSpeedUps: { local: 1.2, localCpu: 2, delayed: 1.6, mixed: 1 },
   reads: [
     (id) => get(`posts/${id}`),

@@ -37,6 +37,7 @@ export const vendure = {
   name: "Vendure",
   perSecond: 100,
   latencyTarget: 0.5,
+  changingTarget: 0.9,
   zipfSpeedUps: { local: 1.35, localCpu: 2.5, delayed: 2, mixed: 1.1 },
   reads: [
     (id) =>

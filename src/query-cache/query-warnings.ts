@@ -1,4 +1,5 @@
 /** Reports a query cache's problems, each at most once a minute. Without a logger, each becomes one process warning. */
+import { isStillJoining } from "../library/node/joining.ts";
 import type { Host } from "../library/requests/host.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
 import { needsTriggers, type Refusal } from "./refusals.ts";
@@ -22,9 +23,9 @@ export class QueryWarnings {
   /** Whether a problem is normal while triggers are installed automatically. The installer and a failed join report their own. */
   isExpected(problem: Refusal): boolean {
     if (problem.refusal === "anotherIsJoining") return true;
-    const isStillJoining = "isStillJoining" in problem && problem.isStillJoining === true;
     return (
-      this.#isAuto && (needsTriggers(problem) || problem.refusal === "changingDefinitions" || isStillJoining)
+      this.#isAuto &&
+      (needsTriggers(problem) || problem.refusal === "changingDefinitions" || isStillJoining(problem))
     );
   }
 

@@ -159,7 +159,7 @@ test("triggers that 0.8.0 adds again stay until their ban has ended, and its pru
   await loseThreeWindows();
   await expect.poll(bans, { timeout: 30_000 }).toEqual(ban);
   await expect.poll(() => watched(shop), { timeout: 30_000 }).toEqual(["events", "products"]);
-  // For one window, a removal also restarts every table's count.
+  // For one window after a removal, no table loses its triggers anyway.
   await sleep(10_000);
   await loseThreeWindows();
   await sleep(1_000);

@@ -22,17 +22,19 @@ export interface JoinStatus {
 /** Called once, without an error if the node has joined. */
 type Waiter = (error?: RingcacheError) => void;
 
+/** Shared by all copies of this package. */
+const stillJoining = Symbol.for("ringcache.stillJoining");
+
 export function notJoinedError(cause?: unknown): RingcacheError {
   const denial = denialOf(cause);
   const why = cause === undefined ? "" : `: ${messageOf(cause)}${denial === undefined ? "" : ` (${denial})`}`;
-  return new NotJoinedError("NOT_READY", `the cache has not joined its cluster${why}`, { cause });
+  const error = new RingcacheError("NOT_READY", `the cache has not joined its cluster${why}`, { cause });
+  return Object.defineProperty(error, stillJoining, { value: cause === undefined });
 }
 
-class NotJoinedError extends RingcacheError {
-  /** Whether no attempt has failed so far. */
-  get isStillJoining(): boolean {
-    return this.cause === undefined;
-  }
+/** Whether an error only says that the node hasn't joined yet, and no attempt has failed. */
+export function isStillJoining(error: object): boolean {
+  return Reflect.get(error, stillJoining) === true;
 }
 
 /** Whether the cluster or its store has turned the node away, as opposed to an outage or a slow join. */

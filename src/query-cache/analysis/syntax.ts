@@ -15,6 +15,7 @@ const pureNodes = new Set(
 /** The effects of impure nodes. An unlisted statement may change the catalog, and an unlisted expression rows. */
 const impureNodes: readonly [RegExp, Effect, string][] = [
   [/^(Insert|Update|Delete|Merge|Copy)Stmt$/, Effect.write, "it is a write"],
+  [/^(SetToDefault|IndexElem|MultiAssignRef|MergeWhenClause)$/, Effect.readOnly, "it is a write"],
   [/^(VariableSet|Discard|Load)Stmt$/, Effect.session, "it changes the connection's state"],
   [
     /^((Transaction|VariableShow|Listen|Unlisten|Notify|Explain|DeclareCursor|Fetch|ClosePortal|Deallocate)Stmt|DefElem)$/,

@@ -40,6 +40,8 @@ export class Statements {
   readonly #parse: Parse;
   /** Saves the digest and the search for comments. */
   readonly #repeated = new RecentMap<Statement>(250);
+  /** The latest of those with each length, modulo the size. Comparing a long text is faster than hashing it. */
+  readonly #byLength = new Array<Statement | undefined>(512);
   /** The key in `#shapes`, by statement ID. */
   readonly #shapeKeys = new RecentMap<string>(10_000);
   readonly #shapes = new RecentMap<KnownShape>(1_000);
@@ -55,7 +57,7 @@ export class Statements {
   of(text: unknown): Statement {
     if (typeof text !== "string") return this.#unparsed("", new Syntax(undefined, "its text is unknown"));
     const isShort = text.length <= parsedLengthMax.other;
-    const repeated = isShort ? this.#repeated.get(text) : undefined;
+    const repeated = isShort ? this.#repeatedOf(text) : undefined;
     if (repeated !== undefined && this.#shapes.get(repeated.shapeId)?.stats === repeated.stats)
       return repeated;
     if (text.length > lengthMax)
@@ -69,6 +71,7 @@ export class Statements {
     if (known === undefined) return this.#unparsed(text, skim(text, "it is long and hasn't been repeated"));
     if (seen === undefined || !isShort || canonical !== text) return { text, id, ...known };
     const own = ownString(text);
+    this.#byLength[text.length % this.#byLength.length] = undefined;
     return this.#repeated.set(own, { text: own, id, ...known });
   }
 
@@ -89,6 +92,12 @@ export class Statements {
   busiest(): StatementStatus[] {
     const all = this.#shapes.values().sort((a, b) => b.stats.calls - a.stats.calls);
     return all.slice(0, shownShapesMax).map(({ stats }) => stats.status());
+  }
+
+  #repeatedOf(text: string): Statement | undefined {
+    const slot = text.length % this.#byLength.length;
+    if (this.#byLength[slot]?.text !== text) this.#byLength[slot] = this.#repeated.get(text);
+    return this.#byLength[slot];
   }
 
   /** Parses and assesses the exact text, so that the decision to cache never relies on the shape alone. */

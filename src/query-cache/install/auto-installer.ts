@@ -92,7 +92,6 @@ export class AutoInstaller {
       await ledger.renew(database);
       if (mayLose) await ledger.read(database);
       losing.judge(ledger.others.map((other) => other.figures));
-      if (ledger.hasRecentRemoval) losing.reset();
       if (this.#planner.removalsOf(losing.tables).length > 0) this.#schedule(0);
     } catch {
       // The catch-ups report an outage.

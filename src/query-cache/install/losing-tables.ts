@@ -39,7 +39,7 @@ export class LosingTables {
     this.tables = [...this.#streaks].flatMap(([table, windows]) => (windows >= windowsMin ? [table] : []));
   }
 
-  /** After any removal, the other tables may do better. */
+  /** For a window whose figures are incomplete. */
   reset(): void {
     this.#streaks.clear();
     this.tables = [];

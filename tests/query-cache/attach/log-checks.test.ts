@@ -68,6 +68,16 @@ test("a write that is checked has its own result, whether it is simple, extended
   }
 });
 
+test("upserts, and writes with DEFAULT or a list of columns, keep hits too", async () => {
+  const { app, keepsHits } = await withSessions();
+  for (const sql of [
+    "INSERT INTO sessions SELECT 1, 2 ON CONFLICT (id) DO UPDATE SET n = excluded.n RETURNING id",
+    "INSERT INTO sessions VALUES (1, DEFAULT) ON CONFLICT DO NOTHING",
+    "UPDATE sessions SET (id, n) = (1, 3)",
+  ])
+    await expect.poll(() => keepsHits(() => app.rows(sql)), { message: sql }).toBe(true);
+});
+
 test.for([
   ["an update", update],
   [

@@ -361,6 +361,11 @@ test.for([
   ["a trigger", repricing, insert],
   ["a rule", "CREATE RULE repricing AS ON INSERT TO events DO ALSO SELECT reprice()", insert],
   ["a default", "ALTER TABLE events ALTER category SET DEFAULT reprice()", insert],
+  [
+    "the default of an upsert",
+    "ALTER TABLE events ALTER category SET DEFAULT reprice()",
+    "INSERT INTO events (n, category) VALUES (1, NULL) ON CONFLICT (n) DO UPDATE SET category = DEFAULT",
+  ],
   ["a constraint", "ALTER TABLE events ADD CHECK (reprice() = 1) NOT VALID", insert],
   [
     "a domain",
