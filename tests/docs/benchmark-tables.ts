@@ -187,6 +187,8 @@ export const blocks: Labels = {
     inBothApplications({
       "Repeated reads": "repeated reads",
       "1% writes": "Zipf, local",
+      "1% writes, first seconds": "Zipf, first seconds",
+      "1% writes, first minute": "Zipf, first minute",
       "1% mixed writes": "Zipf, mixed writes",
       "1% writes, distant database": "Zipf, 1 ms delay",
     }),
@@ -200,8 +202,10 @@ export const blocks: Labels = {
         "10% writes": "changing table: throughput",
       }),
       "Eight workers that write an unwatched table": "node:http, unlisted writes: throughput",
+      "Four workers that renew a session": "node:http, sessions: throughput",
     }),
     [
+      `With sessions, the ratio of requests per CPU second, of workers and database together, is ${ratioText(ratioOf("applications", "node:http, sessions: requests per CPU second of workers and database"))}.`,
       `With 100 tables and ten commits a second, eight processes that only get hits add ${figure(caseOf("applications", "background cost")[0])}% of a core to the database's load.`,
       `With 300 statement shapes, \`attach\` adds ${figure(caseOf("applications", "parser memory")[0])} MB to a process's RSS.`,
     ].join("\n"),

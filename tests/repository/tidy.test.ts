@@ -56,7 +56,7 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
 const layers: Readonly<Record<string, string>> = {
   src: "register .|cli|adapters query-cache http|dashboard|library redis users node reports engine ring peers|coordination|disk|storage net|process config input telemetry base",
   "src/adapters": ". next|rate-limit|session shared",
-  "src/query-cache": "engine attach statistics install analysis .",
+  "src/query-cache": "engine attach install statistics analysis .",
   "src/node":
     ". measurements persistence backup transactions routing replica-reads partition-host memory watches replication partition near protocol",
   "src/node/partition": ". followers",

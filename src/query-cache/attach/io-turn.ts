@@ -35,7 +35,7 @@ export class IoTurn {
         scope.runInAsyncScope(work);
       } catch (error) {
         // One of the application's listeners has thrown, which must not strand the other statements.
-        process.nextTick(() => {
+        queueMicrotask(() => {
           throw error;
         });
       }

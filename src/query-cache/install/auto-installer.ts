@@ -73,7 +73,7 @@ export class AutoInstaller {
     const removed =
       "it has lost its triggers for a while, because they cost more than they saved: to end the retries, add it to except";
     return new Map([
-      ...this.#ledger.removed.map((table) => [table, removed] as const),
+      ...this.#planner.banned.map((table) => [table, removed] as const),
       ...this.problems.advice,
     ]);
   }
@@ -176,7 +176,7 @@ export class AutoInstaller {
     this.#postponed.clear();
     const { steps, isBehind } = await this.#planner.plan(database, requests, this.#losing.tables);
     let [isDone, hasChanged] = [true, false];
-    for (const { table, sql, method, onDone } of steps) {
+    for (const { table, sql, isRemoval, onDone } of steps) {
       try {
         const guarded = `SET LOCAL lock_timeout = 1; ${sql}${autoGuardSql(objects, false)}`;
         await runInstallation(database, objects, warnings, guarded);
@@ -191,7 +191,7 @@ export class AutoInstaller {
         if (this.#failures >= quietFailures)
           this.problems.advice.set(
             table,
-            `run queries.${method}(${JSON.stringify([table])}), which waits for its lock. So far, ${problem}`,
+            `run queries.${isRemoval ? "uninstall" : "install"}(${JSON.stringify([table])}), which waits for its lock. So far, ${problem}`,
           );
       }
     }

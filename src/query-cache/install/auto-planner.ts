@@ -23,8 +23,7 @@ export interface TableRequest {
 interface Step {
   readonly table: string;
   readonly sql: string;
-  /** The method that does the same, but waits for its lock. */
-  readonly method: "install" | "uninstall";
+  readonly isRemoval?: boolean;
   onDone?(): void;
 }
 
@@ -44,6 +43,7 @@ export class AutoPlanner {
   readonly #refusals = new Map<string, Refusal>();
   /** The tables whose triggers were manual in the last plan, or belonged to another role. */
   #kept: readonly string[] = [];
+  #watched: readonly CatalogTable[] = [];
   /** The excepted tables that had triggers in the last plan. */
   #excepted: readonly CatalogTable[] = [];
 
@@ -52,6 +52,11 @@ export class AutoPlanner {
     this.#objects = objects;
     this.#auto = auto;
     this.#problems = problems;
+  }
+
+  /** The tables that are banned for their costs, unless `reads` or an earlier release has brought their triggers back. */
+  get banned(): string[] {
+    return this.#ledger.removed.filter((table) => !this.#watched.some(({ name }) => name === table));
   }
 
   /** Why a table doesn't get triggers, however often its statements repeat. */
@@ -91,6 +96,7 @@ export class AutoPlanner {
     for (const { name } of watched) this.#clear(name);
     for (const { name } of this.#excepted) this.#clear(name);
     this.#excepted = excepted;
+    this.#watched = watched;
     for (const table of excepted)
       this.#problems.advice.set(
         table.name,
@@ -112,19 +118,12 @@ export class AutoPlanner {
     );
     this.#kept = logged.filter((table) => !isIn(own!, table) || isIn(manual!, table)).map(({ name }) => name);
     const removals = this.removalsOf(losing.filter((table) => watched.some(({ name }) => name === table)));
-    const method = "install";
     const steps: Step[] = [
-      ...(lacks_grants === "t"
-        ? [{ table: "the watched tables", sql: grantFunctionsSql(objects), method } as const]
-        : []),
-      ...[...added, ...outdated].map(
-        (table) =>
-          ({
-            table: table.name,
-            sql: autoInstallSql(objects, table.name, database.target.user, !isIn(manual!, table)),
-            method,
-          }) as const,
-      ),
+      ...(lacks_grants === "t" ? [{ table: "the watched tables", sql: grantFunctionsSql(objects) }] : []),
+      ...[...added, ...outdated].map((table) => ({
+        table: table.name,
+        sql: autoInstallSql(objects, table.name, database.target.user, !isIn(manual!, table)),
+      })),
       ...removals.map(([table, cause]) => this.#removal(table, cause)),
     ];
     return { steps, isBehind: missing.length < wanted.size };
@@ -135,7 +134,7 @@ export class AutoPlanner {
     return {
       table,
       sql: uninstallTablesSql(this.#objects, [table], 1, removalWaitMs) + sql,
-      method: "uninstall",
+      isRemoval: true,
       onDone,
     };
   }

@@ -48,7 +48,7 @@ export class LosingTables {
 
 /** Every process counts the same writes. */
 function lossMsOf(processes: readonly TableFigures[]): number {
-  const writes = Math.max(...processes.map((each) => each.writes));
+  const writes = processes.reduce((most, each) => Math.max(most, each.writes), 0);
   let lossMs = triggerMsOf(writes);
   for (const { cost_ms, avoided_ms } of processes) lossMs += cost_ms - costFactor * avoided_ms;
   return writes < writesMin ? 0 : lossMs;

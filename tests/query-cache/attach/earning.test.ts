@@ -76,10 +76,12 @@ test("an append-only table that was counted twice loses its triggers after three
   }
   await untilWatched(shop, ["products"]);
   await untilReason(app, count, removed);
-  expect(app.queries.status().tables![0]).toMatchObject({
-    table: "public.events",
-    advice: expect.stringContaining("has lost its triggers for a while"),
-  });
+  await expect
+    .poll(() => app.queries.sync().then(() => app.queries.status().tables![0]), patiently)
+    .toMatchObject({
+      table: "public.events",
+      advice: expect.stringContaining("has lost its triggers for a while"),
+    });
   await expectWatched(shop, ["products"]);
   await app.rows(insert);
   expect(await app.rows(count)).toEqual([{ count: "2801" }]);
@@ -183,6 +185,9 @@ test("reads bring a banned table's triggers back at once", async () => {
   for (let i = 0; i < 3; i++) await window(shop, [app], { events: 500 });
   await untilWatched(shop, []);
   await expect.poll(() => loads(app.queries, { events: true }), patiently).toBe(false);
+  await expect
+    .poll(() => app.queries.status().tables!.map(({ advice }) => advice), patiently)
+    .toEqual([undefined]);
 });
 
 test("triggers are removed from a table that is never free of readers, and no reader fails", async () => {

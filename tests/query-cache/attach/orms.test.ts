@@ -89,6 +89,7 @@ test("attach works in an application that esbuild has bundled and minified", asy
 test.each(["8.11.3", "8.13.3", "8.16.3", "8.20.0"])("attach works with pg %s", async (version) => {
   const { run } = await project(`pg-${version}`);
   expectSameReads(await run("pg.mjs"), await run(attach, "pg.mjs"));
+  expect(await (await project(`pg-${version}`)).run(attach, "sessions.mjs")).toBe("SyntaxError 42 11\n");
 });
 
 test("the loser of Sequelize's findCreateFind finds the row of another process", async () => {

@@ -1,7 +1,8 @@
 /** `attach` on other PostgreSQL servers than the usual one. */
-import { describe, expect, test } from "vitest";
-import { useServer } from "../shop.ts";
-import { attach } from "./application.ts";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { LogChecks } from "../../../src/query-cache/attach/log-checks.ts";
+import { ledgerOf, useServer } from "../shop.ts";
+import { attach, bySeven } from "./application.ts";
 
 describe.each(["postgres-13", "pgvector"])("on the server %s", (program) => {
   const { empty } = useServer({ program });
@@ -19,6 +20,24 @@ describe.each(["postgres-13", "pgvector"])("on the server %s", (program) => {
       "json_object('{a,b}'), '1'::json",
     ])
       await app.cached(`SELECT ${expression} FROM categories`);
+  });
+
+  test("a write to a table in except is checked, and the ledger has that table", async () => {
+    const shop = await empty();
+    const app = await attach(shop, { tables: "auto", except: ["categories"] });
+    const conclude = vi.spyOn(LogChecks.prototype, "conclude");
+    onTestFinished(() => conclude.mockRestore());
+    const write = () => app.rows("UPDATE categories SET name = 'mate'");
+    const answer = () =>
+      app
+        .cached(bySeven)
+        .then(write)
+        .then(() => conclude.mock.lastCall?.[1]?.[0]);
+    await expect.poll(answer, { timeout: 30_000 }).toEqual(expect.any(String));
+    await shop.sql("UPDATE products SET price = 11");
+    expect(await write().then(() => app.rows(bySeven))).toEqual([{ price: 11 }]);
+    await app.review();
+    expect(await ledgerOf(shop)).toMatchObject([{ except: [{ relation: "categories" }] }]);
   });
 
   test("a result survives irrelevant updates and reinserted rows", async () => {
