@@ -129,6 +129,22 @@ test("a ban applies to other clusters and outlasts its process, for a minute and
   await app.cached(count);
 });
 
+test("no ban lasts longer than a day", async () => {
+  const { shop, app } = await withEvents();
+  await app.cached(bySeven);
+  await app.queries.close();
+  const at_ms = Date.now() - 23 * 3_600_000;
+  const bans = { "public.events": { at_ms, count: 30, cause: "removed" } };
+  const row = { format: 1, process: "old", at_ms, except: [], needed: [], figures: {}, bans };
+  await shop.sql(`INSERT INTO ${log} (xid, head) VALUES ('1', '${JSON.stringify(row)}')`);
+  const first = await laptop(shop);
+  await untilReason(first, count, removed);
+  await first.review();
+  await first.queries.close();
+  await ageLedger(shop, 3_600_000);
+  await (await laptop(shop)).cached(count);
+});
+
 test("only the worst table loses its triggers at first, and a window that pays restarts the count", async () => {
   const { shop, app } = await withEvents();
   for (const sql of [count, count, "TABLE jobs", "TABLE jobs"]) await app.rows(sql);

@@ -275,6 +275,19 @@ test("a checked write shows at once if its table has just been given triggers", 
   }
 });
 
+test("a MERGE keeps hits if its target has no triggers, and otherwise shows at once in another process", async () => {
+  const { shop, app, keepsHits } = await withSessions();
+  const merge = (table: string, source: string, change: string) =>
+    app.rows(
+      `MERGE INTO ${table} USING (SELECT FROM ${source} LIMIT 1) s ON true WHEN MATCHED THEN UPDATE SET ${change}`,
+    );
+  await expect.poll(() => keepsHits(() => merge("sessions", "products", "n = 1"))).toBe(true);
+  const reader = await attach(shop, { tables: "auto" });
+  await reader.cached(bySeven);
+  await merge("products", "sessions", "price = 11");
+  expect(await reader.rows(bySeven)).toEqual([{ price: 11 }]);
+});
+
 test("a process without hits stops sending checks", async () => {
   const { app } = await withSessions();
   const conclude = vi.spyOn(LogChecks.prototype, "conclude");
