@@ -45,7 +45,9 @@ export class Readiness {
   #timers: Timer[] = [];
 
   constructor(ring: ReadyRing, runtime: Runtime, log: Log) {
-    [this.#ring, this.#runtime, this.#log] = [ring, runtime, log];
+    this.#ring = ring;
+    this.#runtime = runtime;
+    this.#log = log;
     if (ring.isClient) this.#resolveFirst();
     ring.on("map", () => this.#check());
     ring.on("owned", () => this.#check());

@@ -58,14 +58,15 @@ export interface RingDiagnostics {
 }
 
 export function ringDiagnostics(services: RingServices, held: HeldPartitions, hooks: Hooks): RingDiagnostics {
-  const { membership, store, settings, clocks } = services;
+  const { membership, replicaCapacity, settingsComparison, store } = services.base;
+  const { coordinator, succession } = services.admission;
+  const { clocks } = services.health.heartbeats;
   const addresses = services.addressProblems();
   const { leaseAgeMs, isCutOff } = membership;
   const { problem, watchFailure } = store;
-  const { differences } = settings;
+  const { differences } = settingsComparison;
   const { id } = membership.self;
-  const backups = membership.reports().find((one) => one.id === services.coordinator.holder)
-    ?.settings?.backups;
+  const backups = membership.reports().find((one) => one.id === coordinator.holder)?.settings?.backups;
   const writeWarnings =
     problem === "" ? [] : [`${id} is connected to ${store.name}, but its writes fail: ${problem}`];
   const watchWarnings =
@@ -87,11 +88,11 @@ export function ringDiagnostics(services: RingServices, held: HeldPartitions, ho
     suspectedAddresses: addresses.length,
     warnings: [
       ...[...writeWarnings, ...watchWarnings, ...store.warnings, ...addresses],
-      ...services.storeCopy.warnings,
-      ...services.succession.warnings,
+      ...services.recovery.storeCopy.warnings,
+      ...succession.warnings,
       ...differences.map(describeDifference),
       ...(services.restoreWaitsFor === "" ? [] : [`${id}: ${services.restoreWaitsFor}`]),
-      ...services.replicaCapacity.warnings,
+      ...replicaCapacity.warnings,
       ...clocks.warnings(id),
       ...hooks.warnings(id),
     ],

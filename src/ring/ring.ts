@@ -13,6 +13,7 @@ import type { Peers } from "../peers/peers.ts";
 import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
 import { bindRing } from "./binding.ts";
+import type { Coordinator } from "./coordinator/coordinator.ts";
 import { changeMethod, planMethod, serveCoordinator } from "./coordinator/coordinator-calls.ts";
 import { kindMismatchOf, requireCompatible } from "./decisions/compatibility.ts";
 import { mayStartWithoutCache } from "./decisions/readiness.ts";
@@ -20,6 +21,7 @@ import { Departure } from "./departure.ts";
 import type { Relay } from "./health/relay.ts";
 import { LastRelease } from "./last-release.ts";
 import { nextIncarnation } from "./membership/incarnation.ts";
+import type { Membership } from "./membership/membership.ts";
 import { requireSameKind } from "./membership/node-kind.ts";
 import type { StrandedNode } from "./membership/stranded.ts";
 import { Mesh } from "./mesh/mesh.ts";
@@ -79,6 +81,8 @@ export class Ring extends RingEmitter {
   readonly #held: HeldPartitions;
   readonly #services: RingServices;
   readonly #mapStore: MapStore;
+  readonly #membership: Membership;
+  readonly #coordinator: Coordinator;
   readonly #departure: Departure;
   readonly #calls: Calls;
   /** The parts that run, in the order in which they stop. */
@@ -131,31 +135,66 @@ export class Ring extends RingEmitter {
 
   private constructor(options: Options, resources: RingResources) {
     super(options.log);
-    const { config, runtime, log, disk, onOwn, onRelease, whenHookFails = "continue" } = options;
+    const {
+      config,
+      coordination,
+      runtime,
+      log,
+      disk,
+      onOwn,
+      onRelease,
+      whenHookFails = "continue",
+    } = options;
     const { peers } = resources;
     this.#options = options;
     this.#runtime = runtime;
     this.config = config;
-    this.coordination = options.coordination;
+    this.coordination = coordination;
     this.peers = peers;
     this.#hooks = new Hooks({ runtime, log, whenHookFails });
     if (onOwn) this.onOwn(onOwn);
     if (onRelease) this.onRelease(onRelease);
 
-    this.#held = new HeldPartitions(config.partitions);
-    const context = { config, runtime, log, peers, localData: this.#localData, held: this.#held };
-    this.#services = new RingServices({ ...options, ...resources, ...context });
-    const { mapStore, membership, relay, coordinator, store, succession } = this.#services;
-    const services = { mapStore, membership, coordinator, store, succession };
-    this.#mapStore = mapStore;
-    this.relay = relay;
-    this.mesh = new Mesh(this, runtime);
-    const handBack = new HandBack({ ...context, mapStore });
-    this.#departure = new Departure({
-      ...context,
-      ...services,
+    const held = new HeldPartitions(config.partitions);
+    const localData = this.#localData;
+    this.#held = held;
+    this.#services = new RingServices({
+      config,
+      coordination,
+      runtime,
+      log,
+      peers,
+      members: resources.members,
+      bucket: resources.bucket,
+      settings: resources.settings,
+      self: resources.self,
       disk,
-      handBack,
+      joinHistory: options.joinHistory,
+      selfWatchingMax: options.selfWatchingMax,
+      hasOnOwn: onOwn !== undefined,
+      localData,
+      held,
+    });
+    const { mapStore, membership, store } = this.#services.base;
+    const { coordinator, succession } = this.#services.admission;
+    this.#mapStore = mapStore;
+    this.#membership = membership;
+    this.#coordinator = coordinator;
+    this.relay = this.#services.health.relay;
+    this.mesh = new Mesh(this, runtime);
+    this.#departure = new Departure({
+      config,
+      runtime,
+      log,
+      peers,
+      mapStore,
+      membership,
+      store,
+      coordinator,
+      succession,
+      disk,
+      held,
+      handBack: new HandBack({ log, mapStore, localData, peers }),
       release: () => this.#lastRelease.run(),
     });
     this.#calls = new Calls(this, runtime, {
@@ -163,9 +202,12 @@ export class Ring extends RingEmitter {
       tokenOf: (partition) => this.#held.epochs[partition]!.token,
     });
     const { dispatcher } = this.#calls;
-    this.#drain = new CallDrain({ ...config, runtime, log, hooks: this.#hooks, dispatcher });
+    const { requestDeadlineMs } = config;
+    this.#drain = new CallDrain({ requestDeadlineMs, runtime, log, hooks: this.#hooks, dispatcher });
     this.#lastRelease = new LastRelease({
-      ...context,
+      runtime,
+      log,
+      localData,
       ring: this,
       drainTimeoutMs: config.drainTimeoutMs,
       calls: this.#calls,
@@ -178,7 +220,7 @@ export class Ring extends RingEmitter {
   }
 
   #serveMethods(): void {
-    serveCoordinator(this, this.#services.coordinator);
+    serveCoordinator(this, this.#coordinator);
     this.handle(warningsMethod, () => this.inside().warnings);
     const { handlers = {} } = this.#options;
     for (const [method, handler] of Object.entries(handlers)) {
@@ -190,17 +232,19 @@ export class Ring extends RingEmitter {
 
   async #start(host: PartitionHost | undefined): Promise<void> {
     const { runtime, log, startup } = this.#options;
-    const { mapStore, membership, crashDetector, isolation, takeoverDelay, succession, fencing } =
-      this.#services;
-    const services = { mapStore, membership, crashDetector, isolation, takeoverDelay };
+    const { crashDetector, isolation, takeoverDelay, fencing } = this.#services.health;
     this.#localData.attach(host);
     const pacing = new HandoverPacing(this, runtime, this.#hooks, this.#held);
     const ownership = new Ownership({
-      ...services,
+      mapStore: this.#mapStore,
+      membership: this.#membership,
+      crashDetector,
+      isolation,
+      takeoverDelay,
       runtime,
       log,
       host,
-      self: membership.self,
+      self: this.#membership.self,
       held: this.#held,
       departure: this.#departure,
       hooks: this.#hooks,
@@ -219,7 +263,7 @@ export class Ring extends RingEmitter {
     try {
       await this.#enter();
     } catch (error) {
-      const { candidacy } = succession;
+      const { candidacy } = this.#services.admission.succession;
       const hasTimedOut = error instanceof RingcacheError && error.code === "DEADLINE_EXCEEDED";
       const refusal = candidacy.refusal || (hasTimedOut ? candidacy.problem : "");
       await this.#abandon();
@@ -234,6 +278,7 @@ export class Ring extends RingEmitter {
 
   #connect(ownership: Ownership): void {
     const services = this.#services;
+    const { succession } = services.admission;
     this.#mapStore.subscribe((map, previous) => {
       this.peers.retain(map.members.filter((member) => member.id !== this.nodeId));
       services.mapChanged(map, previous);
@@ -255,16 +300,16 @@ export class Ring extends RingEmitter {
     });
     services.on("fenced", () => void this.#rejoin(ownership));
     services.on("missed", () => {
-      if (mayStartWithoutCache(this.map, services.succession.missing.current)) this.notify("unavailable");
+      if (mayStartWithoutCache(this.map, succession.missing.current)) this.notify("unavailable");
     });
     const warnOfMissing = (): void => {
       // A cache gives vanished members up by itself. The warning's remedy needs a running member.
       if (this.#localData.isAttached || !this.isMember) return;
       services.off("missed", warnOfMissing);
-      warnUnlessLogged(this.#options.log, services.succession.missing.warning, "RINGCACHE_CLUSTER");
+      warnUnlessLogged(this.#options.log, succession.missing.warning, "RINGCACHE_CLUSTER");
     };
     services.on("missed", warnOfMissing);
-    services.on("removed", () => void this.#departure.drain().then(() => services.membership.isolate()));
+    succession.on("removed", () => void this.#departure.drain().then(() => this.#membership.isolate()));
   }
 
   /** Registers this node, and waits for its admission. */
@@ -273,24 +318,24 @@ export class Ring extends RingEmitter {
     const { startup } = options;
     const { startTimeoutMs } = this.config;
     startup.cause = () => this.#services.restoreWaitsFor;
-    startup.refusal = () => this.#services.succession.candidacy.problem;
+    startup.refusal = () => this.#services.admission.succession.candidacy.problem;
     // Load the member records and the map in parallel. A failure surfaces later, where the records are awaited.
-    this.#services.membership.startWatch().catch(() => undefined);
+    this.#membership.startWatch(this.#services.facts).catch(() => undefined);
     await passStartGate(this.#mapStore, { ...options, saved: options.disk });
     const hasMembers = (): boolean => livingMembers(this.map).length > 0;
     if (this.isClient)
       await startup.within("a member", this.#waitFor(hasMembers, startTimeoutMs, "a member"));
-    const { self } = this.#services.membership;
+    const { self } = this.#membership;
     requireCompatible(this.map, self, this.config.role);
     await startup.within("the members", requireSameKind(this, self));
     await this.#services.register(startup);
-    await startup.within("the coordinator record", this.#services.coordinator.start());
+    await startup.within("the coordinator record", this.#coordinator.start());
     const admission = (isDecided: () => boolean): Promise<void> =>
       startup.within(
         "admission by the coordinator",
         this.#waitFor(isDecided, startTimeoutMs, "a partition map that includes this node"),
       );
-    await this.#services.succession.loopback.during(
+    await this.#services.admission.succession.loopback.during(
       admission(() => this.isMember || kindMismatchOf(livingMembers(this.map), self) !== ""),
     );
     if (this.isMember) return;
@@ -305,7 +350,7 @@ export class Ring extends RingEmitter {
    */
   async #abandon(): Promise<void> {
     this.#departure.state = "left";
-    const left = this.#services.membership.leave().then(() => this.#services.coordinator.resign());
+    const left = this.#membership.leave().then(() => this.#coordinator.resign());
     await settledWithin(this.#runtime, left, abandonMs);
     await this.stop();
   }
@@ -335,7 +380,7 @@ export class Ring extends RingEmitter {
 
   /** The live clients that this node knows. They aren't in the map, and only members can {@link call} them. @public */
   get clients(): readonly Member[] {
-    return this.#services.membership.clients();
+    return this.#membership.clients();
   }
 
   /** A running node whose requests can't reach the members. */
@@ -345,12 +390,12 @@ export class Ring extends RingEmitter {
 
   /** @public */
   get coordinator(): string {
-    return this.#services.coordinator.holder;
+    return this.#coordinator.holder;
   }
 
   /** Whether this node's lease is valid and, unless it is a client, the map includes its current incarnation. @public */
   get isMember(): boolean {
-    const { leaseHolds, self } = this.#services.membership;
+    const { leaseHolds, self } = this.#membership;
     if (this.isClient) return leaseHolds;
     return leaseHolds && memberOf(this.map, self.id)?.incarnation === self.incarnation;
   }
@@ -362,7 +407,10 @@ export class Ring extends RingEmitter {
   get mayServe(): boolean {
     if (this.isMember || this.isClient) return true;
     const isKnown = memberOf(this.map, this.nodeId)?.incarnation === this.incarnation;
-    return isKnown && this.ownedPartitions().every((partition) => this.#services.fencing.mayServe(partition));
+    return (
+      isKnown &&
+      this.ownedPartitions().every((partition) => this.#services.health.fencing.mayServe(partition))
+    );
   }
 
   /**
@@ -378,7 +426,7 @@ export class Ring extends RingEmitter {
    * has expired.
    */
   get leaseLeftMs(): number {
-    return this.config.leaseMs - this.#services.membership.leaseAgeMs;
+    return this.config.leaseMs - this.#membership.leaseAgeMs;
   }
 
   /**
@@ -388,8 +436,8 @@ export class Ring extends RingEmitter {
   serves(partition: number, leased = false): boolean {
     // After leaving, the member record is or will be removed, which lets other nodes take over immediately
     // despite any peer leases.
-    if (this.#departure.state === "left" || this.#services.failedDisk.isReliedOn) return false;
-    return this.#held.isActive(partition) && (leased || this.#services.fencing.mayServe(partition));
+    if (this.#departure.state === "left" || this.#services.admission.failedDisk.isReliedOn) return false;
+    return this.#held.isActive(partition) && (leased || this.#services.health.fencing.mayServe(partition));
   }
 
   #admission(partition: number, since: number): Admission {
@@ -410,17 +458,17 @@ export class Ring extends RingEmitter {
 
   /** Tells the coordinator which partitions this node has no room for, so that it plans them elsewhere. */
   announceRefused(partitions: readonly number[]): void {
-    const { refused: _, ...about } = aboutOf(this.#services.membership.self);
+    const { refused: _, ...about } = aboutOf(this.#membership.self);
     this.#announce(partitions.length === 0 ? about : { ...about, refused: partitions });
   }
 
   /** Tells the coordinator this member's new memory limit, which decides its share of the partitions. */
   announceMemory(limitBytes: number): void {
-    this.#announce({ ...aboutOf(this.#services.membership.self), memory: limitBytes });
+    this.#announce({ ...aboutOf(this.#membership.self), memory: limitBytes });
   }
 
   #announce(about: About): void {
-    void this.#services.membership.announce({ about }).then(() => this.#services.coordinator.planNow());
+    void this.#membership.announce({ about }).then(() => this.#coordinator.planNow());
   }
 
   /**
@@ -536,12 +584,12 @@ export class Ring extends RingEmitter {
   /** How many milliseconds the member's wall clock is ahead of this node's; undefined if not measured yet. */
   aheadMs(incarnation: string): number | undefined {
     const member = this.map.members.find((one) => one.incarnation === incarnation);
-    return member && this.#services.clocks.aheadMsOf(member.id);
+    return member && this.#services.health.heartbeats.clocks.aheadMsOf(member.id);
   }
 
   /** The incarnations of members and clients that are certain to have died or left. */
   departed(): ReadonlySet<string> {
-    return this.#services.membership.view.departed(this.map.members);
+    return this.#membership.view.departed(this.map.members);
   }
 
   /** Local diagnostics that aren't in the partition map. */
@@ -551,7 +599,7 @@ export class Ring extends RingEmitter {
 
   /** @public */
   stats(): RingStats {
-    return ringStats(this.map, this.#held.active().length, this.#services.coordinator.isCoordinator);
+    return ringStats(this.map, this.#held.active().length, this.#coordinator.isCoordinator);
   }
 
   /** Resolves when the map has at least `count` live members. Throws DEADLINE_EXCEEDED. @public */
@@ -636,7 +684,7 @@ export class Ring extends RingEmitter {
    * resumed from that disk any more.
    */
   withoutDisk(): Promise<void> {
-    return this.#services.failedDisk.failed();
+    return this.#services.admission.failedDisk.failed();
   }
 
   /** Whether another node is available to take partitions over. */
@@ -688,20 +736,20 @@ export class Ring extends RingEmitter {
   }
 
   async #rejoin(ownership: Ownership): Promise<void> {
-    const { succession } = this.#services;
+    const { succession } = this.#services.admission;
     if (!succession.isRemoved)
       this.#options.log.error(
         { event: "fenced" },
         "this node was declared dead: it has stopped serving its partitions and is rejoining",
       );
     const identity = { id: this.nodeId, incarnation: nextIncarnation(this.incarnation) };
-    ownership.loseAll({ ...this.#services.membership.self, ...identity });
+    ownership.loseAll({ ...this.#membership.self, ...identity });
     this.notify("fenced");
     if (succession.candidacy.hasYielded) this.notify("unavailable");
     this.peers.setSelf(identity);
     this.mesh.restart();
     void succession.candidacy.watch();
-    await this.#services.fencing.rejoin(identity.incarnation, () => this.#departure.shouldRejoin);
+    await this.#services.health.fencing.rejoin(identity.incarnation, () => this.#departure.shouldRejoin);
   }
 
   #waitFor(holds: () => boolean, timeoutMs: number, what: string): Promise<void> {

@@ -77,7 +77,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/redis/commands/data": ". chunked",
   "src/redis/scripting": ". runners",
   "src/ring":
-    ". succession coordinator ownership recovery mesh health membership placement decisions rpc partition-map",
+    ". wiring succession coordinator ownership recovery mesh health membership placement decisions rpc partition-map",
   "src/storage": ". backed",
   "src/telemetry": ".|metrics",
 };
@@ -312,6 +312,12 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
         ),
     ),
   ).toEqual([]);
+});
+
+test("the ring's services get their dependencies by name, because the compiler doesn't check what a spread adds", () => {
+  const wiring = shipped.filter(({ path }) => /^src\/ring\/wiring\/(?!node-facts)/.test(path));
+  expect(wiring.length).toBeGreaterThan(0);
+  expect(linesThatMatch(wiring, /\.\.\./)).toEqual([]);
 });
 
 test("only documented Node APIs are used", () => {

@@ -31,8 +31,8 @@ class Node {
         self: () => this.member,
       }),
       self: () => this.member,
-      changed: () => void this.changes++,
     });
+    this.admission.on("changed", () => void this.changes++);
     nodes.set(id, this);
   }
 

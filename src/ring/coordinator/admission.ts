@@ -5,6 +5,7 @@
  * publishes the reason in its own member record and retries later.
  */
 
+import { EventEmitter } from "node:events";
 import { backoff } from "../../base/backoff.ts";
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -30,8 +31,11 @@ export interface AdmissionOptions {
   readonly log: Log;
   readonly connectivity: Connectivity;
   self(): Member;
-  /** Called when a newcomer can be admitted or checked again, or {@link MemberAdmission.refusals} has changed. */
-  changed(): void;
+}
+
+export interface AdmissionEvents {
+  /** A newcomer can be admitted or checked again, or {@link MemberAdmission.refusals} has changed. */
+  changed: [];
 }
 
 interface Application {
@@ -41,13 +45,14 @@ interface Application {
   why: string;
 }
 
-export class MemberAdmission {
+export class MemberAdmission extends EventEmitter<AdmissionEvents> {
   readonly #options: AdmissionOptions;
   /** The admission state of each newcomer, by incarnation. */
   readonly #applications = new Map<string, Application>();
   #refusals: readonly Refusal[] = [];
 
   constructor(options: AdmissionOptions) {
+    super();
     this.#options = options;
   }
 
@@ -108,7 +113,7 @@ export class MemberAdmission {
     mismatch: string,
   ): Promise<void> {
     application.state = "checking";
-    const { changed, log, runtime, self } = this.#options;
+    const { log, runtime, self } = this.#options;
     // While there are no members, the founding node acts as the first.
     const present = members.length === 0 ? [self()] : members;
     const why = await (mismatch === "" ? this.#refusalReason(newcomer, present) : mismatch);
@@ -116,7 +121,7 @@ export class MemberAdmission {
     if (why === "") {
       application.state = "admitted";
       this.#setRefusal(newcomer);
-      changed();
+      this.emit("changed");
       return;
     }
     const { id, incarnation } = newcomer;
@@ -127,12 +132,12 @@ export class MemberAdmission {
     if (sentence !== application.why && (mismatch !== "" || delayMs >= reportFromMs)) {
       log.warn({ event: "member-refused", member: id, address: formatAddress(newcomer) }, sentence);
       this.#setRefusal(newcomer, { incarnation, why: sentence });
-      changed();
+      this.emit("changed");
       application.why = sentence;
     }
     runtime.after(delayMs, () => {
       application.state = "waiting";
-      changed();
+      this.emit("changed");
     });
   }
 

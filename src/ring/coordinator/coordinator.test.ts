@@ -1,10 +1,11 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { FaultyBucket } from "../../../tests/support/ring/faulty-bucket.ts";
+import { loneMembership, plainFacts } from "../../../tests/support/ring/membership.ts";
 import { type About, firstReleases, thisRelease } from "../../config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { silentLog } from "../../telemetry/log.ts";
-import { Membership } from "../membership/membership.ts";
+import type { Membership } from "../membership/membership.ts";
 import { reconfigure } from "../ownership/reconfigure.ts";
 import { MapStore } from "../partition-map/map-store.ts";
 import { type Member, memberOf } from "../partition-map/partition-map.ts";
@@ -55,29 +56,27 @@ async function join(id: string, incarnation = `${id}1`): Promise<Node> {
   const state = { leaving: false, dead: "" } as const;
   const self: Member = { id, incarnation, host: "h", port: 1, http: "", zone: "", ...state, about };
   const mapStore = new MapStore({ bucket: ring, partitions, runtime, log: silentLog, writer: incarnation });
-  const membership: Membership = new Membership({
-    ...common,
-    bucket: members,
-    heartbeatMs,
-    self,
-    ...{ peers: { call() {}, handle() {} }, pollSources: () => [] },
-    isAlive: async () => false,
-    changed: () => coordinator.membersChanged(),
-    leaseRegained: () => {},
-    fenced: () => {},
-    lastMap: () =>
-      mapStore.map.epoch === 0 ? undefined : { generation: mapStore.generation, epoch: mapStore.map.epoch },
-    beat: () => coordinator.tick(),
-  });
+  const membership = loneMembership({ bucket: members, runtime, heartbeatMs, leaseMs, self });
   const coordinator = new Coordinator({
     platform: "p",
     ...{ ...common, bucket: ring, backups, recoveryWaitMs: 60_000, membership, mapStore },
     admission: { admit: (expected) => expected.filter((one) => !outside.has(one.incarnation)) },
+    role: "member",
+    candidacy: { isOutsider: false },
+    crashDetector: { closedForMs: () => undefined },
+    missing: () => undefined,
+    stored() {},
   });
+  membership.on("members", () => coordinator.membersChanged());
+  membership.on("beat", () => coordinator.tick());
   const node = { membership, coordinator, mapStore, members, ring };
   nodes.push(node);
   await mapStore.start();
-  await membership.start();
+  await membership.start({
+    ...plainFacts,
+    lastMap: () =>
+      mapStore.map.epoch === 0 ? undefined : { generation: mapStore.generation, epoch: mapStore.map.epoch },
+  });
   await coordinator.start();
   return node;
 }

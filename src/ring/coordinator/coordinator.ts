@@ -9,6 +9,7 @@ import type { Role } from "../../config/config.ts";
 import type { Bucket } from "../../coordination/coordination.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import { separations } from "../health/components.ts";
+import type { CrashDetector } from "../health/crash-detector.ts";
 import type { Membership } from "../membership/membership.ts";
 import { GatheredChanges } from "../ownership/gathered-changes.ts";
 import { hasDisk, withoutDisk } from "../partition-map/disks.ts";
@@ -36,14 +37,13 @@ export interface CoordinatorOptions extends GracePeriodsOptions {
   readonly membership: Membership;
   readonly mapStore: MapStore;
   /** A client never coordinates. */
-  readonly role?: Role;
+  readonly role: Role;
   /** Reports the outcome of each claim of the coordinator key: an error, or none if the store answered. */
-  stored?(error?: unknown): void;
+  stored(error?: unknown): void;
   readonly admission: Pick<MemberAdmission, "admit">;
   /** Whether this node must neither coordinate nor declare deaths; see `decisions/eligibility.ts`. */
-  isOutsider?(): boolean;
-  /** How long ago the member's machine closed its links; see `CrashDetector.closedForMs`. */
-  closedForMs?(member: PeerIdentity): number | undefined;
+  readonly candidacy: { readonly isOutsider: boolean };
+  readonly crashDetector: Pick<CrashDetector, "closedForMs">;
 }
 
 export class Coordinator {
@@ -95,7 +95,7 @@ export class Coordinator {
   }
 
   get #isOutsider(): boolean {
-    return this.#options.isOutsider?.() === true;
+    return this.#options.candidacy.isOutsider;
   }
 
   async start(): Promise<void> {
@@ -290,11 +290,11 @@ export class Coordinator {
   }
 
   #isAboutToBeMarkedDead(member: Member): boolean {
-    const { closedForMs, leaseMs, membership } = this.#options;
+    const { crashDetector, leaseMs, membership } = this.#options;
     const isSelf = member.incarnation === membership.self.incarnation;
     if (isSelf || member.dead !== "" || membership.isGone(member)) return false;
     const hasJustClosed =
-      !hasDisk(member) && (closedForMs?.(member) ?? Number.POSITIVE_INFINITY) < 1.5 * leaseMs;
+      !hasDisk(member) && (crashDetector.closedForMs(member) ?? Number.POSITIVE_INFINITY) < 1.5 * leaseMs;
     return hasJustClosed || membership.seemsGone(member) || membership.hasLeaseExpired(member);
   }
 

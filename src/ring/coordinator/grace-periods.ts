@@ -29,7 +29,7 @@ export interface GracePeriodsOptions {
   /** How long the planner waits for a stopped node with a disk, or for a silent holder, before replacing it. */
   readonly recoveryWaitMs: number;
   /** The dead holders that the latest probes found missing, by incarnation. Undefined in a ring without data. */
-  missing?(): ReadonlyMap<string, Absence> | undefined;
+  missing(): ReadonlyMap<string, Absence> | undefined;
 }
 
 type Reports = ReadonlyMap<string, DiskReport>;
@@ -61,7 +61,8 @@ export class GracePeriods {
     newer?: NewerMap,
   ): PlanInput | undefined {
     const { leaseMs, log, platform, recoveryWaitMs } = this.#options;
-    [this.#previousWaits, this.#waits] = [this.#waits, new Map()];
+    this.#previousWaits = this.#waits;
+    this.#waits = new Map();
     const states = memberStatesOf(map, expected, reports);
     const { folders, returned, survivors } = states;
     // A stopped cluster doesn't restart from a map that is known to be rolled back.
@@ -97,7 +98,7 @@ export class GracePeriods {
   ): Required<Verdicts> {
     const { backups, log, recoveryWaitMs } = this.#options;
     const verdicts = { lost: new Set<string>(), paused: new Set<string>() };
-    const missing = this.#options.missing?.();
+    const missing = this.#options.missing();
     if (missing === undefined || !supports(featureLevelOf(map), Feature.recovery)) return verdicts;
     const living = new Set(survivors.keys());
     const unheld = map.assignments.filter((assignment) => !isHeldBy(assignment, living));

@@ -26,7 +26,7 @@ export interface LeaderElectionOptions {
   readonly membership: Membership;
   readonly mapStore: Pick<MapStore, "map">;
   /** Reports the outcome of each claim: an error, or none if the store answered. */
-  stored?(error?: unknown): void;
+  stored(error?: unknown): void;
   /** Whether the holder's process is known to be dead. */
   isProvenDead(holder: PeerIdentity): boolean;
   /** Tries to declare the member dead if its lease has expired, its crash is proven, or its record seems to be gone. */
@@ -169,7 +169,7 @@ export class LeaderElection {
     const wasMine = this.#isMine;
     if (wasMine && nowMs - this.#renewedAtMs < this.#termMs / 4) return;
     if (!wasMine && (!this.#isFree || hasBetterCandidate())) {
-      stored?.();
+      stored();
       return;
     }
     try {
@@ -178,7 +178,7 @@ export class LeaderElection {
       const result = isNew
         ? await bucket.create(coordinatorKey, value)
         : await bucket.update(coordinatorKey, value, this.#revision);
-      stored?.();
+      stored();
       if (!result.written) return;
       this.#renewedAtMs = nowMs;
       this.#observe(value, result.revision);
@@ -186,7 +186,7 @@ export class LeaderElection {
       log.info({ event: "coordinator" }, "this node is now the coordinator");
       taken();
     } catch (error) {
-      stored?.(error);
+      stored(error);
       log.debug(
         { event: "coordinator-claim-unanswered", error: messageOf(error) },
         "the coordination store did not answer the coordinator claim",

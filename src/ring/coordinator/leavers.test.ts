@@ -19,7 +19,7 @@ test("departed clients are purged from memory and from the store after an hour",
   const runtime = new ManualRuntime();
   const store = new MemoryStore(runtime);
   const bucket = await new MemoryCoordination(store).openBucket("members");
-  const view = new MembershipView({ runtime, log: silentLog, changed: () => {} });
+  const view = new MembershipView({ runtime, log: silentLog, changed() {}, clientsChanged() {} });
   bucket.watch({ change: (change) => view.observe(change), lost: () => {} });
   const revisions = new Map<string, number>();
   for (const id of ["gone", "lives", "named"]) {

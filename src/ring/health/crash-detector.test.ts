@@ -71,9 +71,9 @@ beforeEach(() => {
       },
       requestPromise: async () => Buffer.from(JSON.stringify(elsewhere)),
     },
-    isAwaited: () => isAwaited && dead.length === 0,
-    dead: ({ id }) => void dead.push(id),
+    isAwaited: () => isAwaited,
   });
+  crashDetector.on("dead", ({ id }) => void dead.push(id));
 });
 
 async function known(): Promise<void> {

@@ -25,6 +25,7 @@
  * absence from the store.
  */
 
+import { EventEmitter } from "node:events";
 import { backoff } from "../../base/backoff.ts";
 import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
 import type { Coordination, Presence } from "../../coordination/coordination.ts";
@@ -72,10 +73,13 @@ export interface CrashDetectorOptions {
   readonly peers: Pick<Peers, "handle" | "probe" | "requestPromise">;
   /** The address of this node's peer port. */
   readonly address: Address;
-  /** Whether partitions wait on this node until that incarnation is proven dead or its peer lease expires. */
+  /** Whether partitions on this node wait for that incarnation's peer lease to expire, unless it is proven dead. */
   isAwaited(incarnation: string): boolean;
-  /** Called when a crash is proven, and again for every later refused connection. */
-  dead(peer: PeerIdentity): void;
+}
+
+export interface CrashDetectorEvents {
+  /** A crash is proven. Repeated for every later refused connection. */
+  dead: [peer: PeerIdentity];
 }
 
 /** The evidence collected about one peer. */
@@ -103,7 +107,7 @@ export function presenceNameOf(clusterName: string, { incarnation }: PeerIdentit
   return `${clusterName}-${incarnation}`;
 }
 
-export class CrashDetector {
+export class CrashDetector extends EventEmitter<CrashDetectorEvents> {
   readonly #options: CrashDetectorOptions;
   /** The tracked peers, by incarnation. */
   readonly #known = new Map<string, TrackedPeer>();
@@ -112,6 +116,7 @@ export class CrashDetector {
   #stopped = false;
 
   constructor(options: CrashDetectorOptions) {
+    super();
     this.#options = options;
     // A member on another server of the store asks whether an incarnation is present from here.
     options.peers.handle(PeerKind.presence, (request) => {
@@ -265,7 +270,7 @@ export class CrashDetector {
 
   #prove(peer: PeerIdentity): void {
     this.#proofs.add(peer.incarnation);
-    this.#options.dead(peer);
+    this.emit("dead", peer);
   }
 
   stop(): void {
@@ -304,9 +309,9 @@ export class CrashDetector {
    * so no link reports on its address any more.
    */
   async #probeFormerMember(known: TrackedPeer): Promise<void> {
-    const { isAwaited, peers, runtime } = this.#options;
+    const { peers, runtime } = this.#options;
     const { member } = known;
-    for (let probes = 0; !this.#stopped && isAwaited(member.incarnation); probes++) {
+    for (let probes = 0; !this.#stopped && this.#isAwaited(member); probes++) {
       const found = await peers.probe(member, probeTimeoutMs);
       known.refusal = found === "refused" || found === "replaced" ? found : undefined;
       if (found === "alive") known.closedAtMs = never;
@@ -337,9 +342,12 @@ export class CrashDetector {
     // A link may have been opened meanwhile.
     if (this.#stopped || known.refusal === undefined) return;
     if (presence === "present") this.#suspect(known, known.refusal);
-    const isTracked =
-      this.#known.get(member.incarnation) === known || this.#options.isAwaited(member.incarnation);
+    const isTracked = this.#known.get(member.incarnation) === known || this.#isAwaited(member);
     if (isDead && isProvenDead() && isTracked) this.#reportCrash(member, known.refusal);
+  }
+
+  #isAwaited(peer: PeerIdentity): boolean {
+    return !this.isDead(peer) && this.#options.isAwaited(peer.incarnation);
   }
 
   #countMissed(known: TrackedPeer, presence: Presence): void {

@@ -115,8 +115,8 @@ beforeEach(() => {
     leaseMs,
     heartbeatMs,
     mayGrant: (from) => mayGrant(from),
-    changed: () => void changes.push([...heartbeats.unreachable()]),
   });
+  heartbeats.on("changed", () => void changes.push([...heartbeats.unreachable()]));
 });
 
 afterEach(() => {
@@ -476,7 +476,6 @@ describe("a member", () => {
       leaseMs,
       heartbeatMs: 100,
       mayGrant: () => true,
-      changed: () => {},
     });
     often.answers.set("b", "held");
     other.setMembers(self, [member("b")]);
@@ -522,7 +521,6 @@ describe("over real links", () => {
         leaseMs,
         heartbeatMs,
         mayGrant: () => true,
-        changed: () => {},
       }),
     };
     nodes.push(made);

@@ -9,6 +9,7 @@
  * before it sent the ping, and the grantor from when the ping arrived.
  */
 
+import { EventEmitter } from "node:events";
 import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
@@ -48,13 +49,16 @@ export interface PeerHeartbeatsOptions {
   readonly heartbeatMs: number;
   /** Whether `from` may get a peer lease: it must be a live member in the latest map. */
   mayGrant(from: PeerIdentity): boolean;
-  /** Called when {@link PeerHeartbeats.unreachable} has changed. */
-  changed(): void;
+}
+
+export interface PeerHeartbeatsEvents {
+  /** {@link PeerHeartbeats.unreachable} has changed. */
+  changed: [];
   /**
-   * Called after each round of pings with this node's running time since the previous round, so that other
-   * periodic checks need no timer. Returns true if those checks can wait until the next heartbeat.
+   * A round of pings has ended, so that other periodic checks need no timer. `ranMs` is this node's running time since the
+   * previous round. A listener clears `mayRest` if its checks can't wait until the next heartbeat.
    */
-  afterRound?(ranMs: number): boolean;
+  round: [round: { readonly ranMs: number; mayRest: boolean }];
 }
 
 interface Ping {
@@ -83,7 +87,7 @@ interface PeerState {
 
 const never = Number.POSITIVE_INFINITY;
 
-export class PeerHeartbeats {
+export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
   readonly clocks: Clocks;
   readonly #options: PeerHeartbeatsOptions;
   readonly #intervalMs: number;
@@ -102,7 +106,7 @@ export class PeerHeartbeats {
   #lastRoundRunMs = 0;
   #heartbeatDueMs: number;
   #isResting = false;
-  /** The last result of the `afterRound` callback. */
+  /** Whether the listeners of the last round can wait until the next heartbeat. */
   #mayRest = false;
   #self = "";
   #unreachable: string[] = [];
@@ -111,6 +115,7 @@ export class PeerHeartbeats {
   #stopped = false;
 
   constructor(options: PeerHeartbeatsOptions) {
+    super();
     this.#options = options;
     this.clocks = new Clocks(options.runtime, options.log);
     const { heartbeatMs, leaseMs, peers, runtime } = options;
@@ -261,7 +266,9 @@ export class PeerHeartbeats {
     }
     this.#updateUnreachable();
     peers.silence.check();
-    this.#mayRest = this.#options.afterRound?.(this.#runMs - this.#lastRoundRunMs) ?? true;
+    const round = { ranMs: this.#runMs - this.#lastRoundRunMs, mayRest: true };
+    this.emit("round", round);
+    this.#mayRest = round.mayRest;
     this.#lastRoundRunMs = this.#runMs;
     this.#rest();
   }
@@ -373,7 +380,6 @@ export class PeerHeartbeats {
   /** Recomputes the list of unreachable members, and reports it if it has changed. */
   #updateUnreachable(): void {
     if (this.#stopped) return;
-    const { changed, log } = this.#options;
     const before = this.#unreachable;
     const now = [...this.#states]
       .filter(([, { unreachableSinceRunMs }]) => unreachableSinceRunMs !== never)
@@ -381,8 +387,8 @@ export class PeerHeartbeats {
       .sort();
     if (now.length === before.length && now.every((id, i) => id === before[i])) return;
     this.#unreachable = now;
-    log.warn({ event: "unreachable", members: now, before }, describe(now));
-    changed();
+    this.#options.log.warn({ event: "unreachable", members: now, before }, describe(now));
+    this.emit("changed");
   }
 
   #grant(from: PeerIdentity, payload: Buffer): number {

@@ -4,6 +4,7 @@ import { clockDriftMax } from "../membership/clocks.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import type { Assignment } from "../partition-map/partition-map.ts";
+import type { CrashDetector } from "./crash-detector.ts";
 import type { PeerHeartbeats } from "./peer-heartbeats.ts";
 
 /** The maximum number of remembered maps. Few maps require a wait. */
@@ -16,8 +17,20 @@ export interface TakeoverDelayOptions {
   readonly membership: Membership;
   /** Whether peer leases granted before a restart may still matter, because this node resumes partitions from disk. */
   readonly mayHaveGranted: boolean;
-  /** Whether the incarnation's process is known to be dead. */
-  isDead(incarnation: string): boolean;
+  readonly crashDetector: Pick<CrashDetector, "isDead">;
+}
+
+/** Whether a partition of this node waits for the peer lease that was granted to this dead member. */
+export function awaitsPeerLease(
+  services: Pick<TakeoverDelayOptions, "heartbeats" | "mapStore" | "membership" | "runtime">,
+  incarnation: string,
+): boolean {
+  const { heartbeats, mapStore, membership, runtime } = services;
+  if (heartbeats.grantedUntilMs(incarnation) <= runtime.monotonicMs()) return false;
+  return mapStore.map.assignments.some(
+    (assignment) =>
+      assignment.owner === membership.self.id && assignment.wait && assignment.came === "promotion",
+  );
 }
 
 export class TakeoverDelay {
@@ -34,7 +47,7 @@ export class TakeoverDelay {
   /** The remaining wait for the assignment's owner, or 0. Call it again after that time. */
   leftMs(assignment: Assignment): number {
     if (!assignment.wait) return 0;
-    const { heartbeats, isDead, mayHaveGranted, runtime, mapStore } = this.#options;
+    const { crashDetector, heartbeats, mayHaveGranted, runtime, mapStore } = this.#options;
     const nowMs = runtime.monotonicMs();
     if (assignment.came !== "promotion") {
       const sinceMs = this.#sinceMs.get(assignment.since) ?? nowMs;
@@ -44,20 +57,10 @@ export class TakeoverDelay {
     }
     const living = new Set(mapStore.map.members.filter(({ dead }) => dead === "").map((m) => m.incarnation));
     const grantedMs = heartbeats.latestPeerLeaseMs(
-      (incarnation) => living.has(incarnation) || isDead(incarnation),
+      (incarnation) => living.has(incarnation) || crashDetector.isDead({ incarnation }),
     );
     const grantedBeforeMs = mayHaveGranted ? this.#startedAtMs + this.#leaseExpiryMs : 0;
     return Math.max(0, Math.max(grantedMs, grantedBeforeMs) - nowMs);
-  }
-
-  /** Whether a partition of this node waits for the peer lease that was granted to this dead member. */
-  awaits(incarnation: string): boolean {
-    const { heartbeats, isDead, mapStore, membership, runtime } = this.#options;
-    if (isDead(incarnation) || heartbeats.grantedUntilMs(incarnation) <= runtime.monotonicMs()) return false;
-    return mapStore.map.assignments.some(
-      (assignment) =>
-        assignment.owner === membership.self.id && assignment.wait && assignment.came === "promotion",
-    );
   }
 
   /** After this long without a renewal, every store lease and peer lease has expired. */

@@ -24,6 +24,7 @@ beforeEach(() => {
   revision = 0;
   changes = 0;
   view = new MembershipView({
+    clientsChanged() {},
     runtime: new ManualRuntime(),
     log: silentLog,
     changed: () => void changes++,

@@ -56,7 +56,7 @@ export interface MembershipViewOptions {
   /** Called when a member's record is added, changed or deleted, but not for mere renewals, nor for clients. */
   changed(): void;
   /** Like `changed`, for the records of clients. */
-  clientsChanged?(): void;
+  clientsChanged(): void;
 }
 
 export class MembershipView {
@@ -233,7 +233,7 @@ export class MembershipView {
     if (!firstSeenGone && haveSameContent(before, record)) return;
     // A client may replace a member under the same id, or vice versa.
     const seen = [before, record].filter((one) => one !== undefined);
-    if (seen.some(isClient)) this.#options.clientsChanged?.();
+    if (seen.some(isClient)) this.#options.clientsChanged();
     if (seen.length === 0 || !seen.every(isClient)) this.#options.changed();
   }
 

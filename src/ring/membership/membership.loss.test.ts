@@ -1,12 +1,13 @@
 /** Tests of membership when the coordination store loses its data. */
+
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { FaultyBucket } from "../../../tests/support/ring/faulty-bucket.ts";
+import { loneMembership, plainFacts } from "../../../tests/support/ring/membership.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
-import { silentLog } from "../../telemetry/log.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { decodeRecord } from "./member-record.ts";
-import { Membership } from "./membership.ts";
+import type { Membership } from "./membership.ts";
 
 const heartbeatMs = 1_000;
 const leaseMs = 3_000;
@@ -40,29 +41,21 @@ afterEach(() => {
 async function started(self: Member): Promise<Node> {
   const bucket = new FaultyBucket(await new MemoryCoordination(store).openBucket("members"));
   const events: string[] = [];
-  const membership = new Membership({
-    bucket,
-    runtime,
-    log: silentLog,
-    heartbeatMs,
-    leaseMs,
-    self,
-    ...{ peers: { call() {}, handle() {} }, pollSources: () => [] },
-    isAlive: async () => false,
+  const membership = loneMembership({ bucket, runtime, heartbeatMs, leaseMs, self });
+  membership.on("lease", () => void events.push("regained"));
+  membership.on("fenced", () => void events.push("fenced"));
+  const facts = {
+    ...plainFacts,
     lastMap: () => ({ generation: "g", epoch: 7 }),
     isStillMember: async () => {
       events.push("asked");
       while (made.isMember === undefined) await new Promise((resolve) => setImmediate(resolve));
       return made.isMember;
     },
-    changed: () => {},
-    leaseRegained: () => void events.push("regained"),
-    fenced: () => void events.push("fenced"),
-    beat: () => {},
-  });
+  };
   const made: Node = { membership, bucket, events, isMember: true };
   nodes.push(made);
-  await membership.start();
+  await membership.start(facts);
   await runtime.settle();
   return made;
 }

@@ -2,10 +2,10 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { text } from "../../../tests/support/recorder.ts";
 import { FaultyBucket } from "../../../tests/support/ring/faulty-bucket.ts";
+import { loneMembership, plainFacts } from "../../../tests/support/ring/membership.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
-import { silentLog } from "../../telemetry/log.ts";
 import type { Member } from "../partition-map/partition-map.ts";
-import { Membership } from "./membership.ts";
+import type { Membership } from "./membership.ts";
 
 const heartbeatMs = 1_000;
 const leaseMs = 3_000;
@@ -16,6 +16,7 @@ function member(id: string, incarnation = `${id}1`): Member {
 }
 
 interface Node {
+  start(): Promise<void>;
   readonly membership: Membership;
   readonly bucket: FaultyBucket;
   readonly events: string[];
@@ -41,30 +42,25 @@ afterEach(() => {
 async function node(self: Member, isAlive = false, predecessor = ""): Promise<Node> {
   const bucket = new FaultyBucket(await new MemoryCoordination(store).openBucket("members"));
   const events: string[] = [];
-  const membership: Membership = new Membership({
-    bucket,
-    runtime,
-    log: silentLog,
-    heartbeatMs,
-    leaseMs,
-    self,
-    reach: () => ({ unreachable: made.unreachable, unknown: [] }),
-    ...{ peers: { call() {}, handle() {} }, pollSources: () => [] },
-    isAlive: async () => isAlive,
-    isPredecessor: ({ incarnation }) => incarnation === predecessor,
-    changed: () => void made.changes++,
-    leaseRegained: () => void events.push("regained"),
-    fenced: () => void events.push("fenced"),
-    beat: () => {},
-  });
-  const made: Node = { membership, bucket, events, unreachable: [], changes: 0 };
+  const membership = loneMembership({ bucket, runtime, heartbeatMs, leaseMs, self });
+  membership.on("lease", () => void events.push("regained"));
+  membership.on("fenced", () => void events.push("fenced"));
+  membership.on("members", () => void made.changes++);
+  const start = () =>
+    membership.start({
+      ...plainFacts,
+      reach: () => ({ unreachable: made.unreachable, unknown: [] }),
+      isAlive: async () => isAlive,
+      isPredecessor: ({ incarnation }) => incarnation === predecessor,
+    });
+  const made: Node = { membership, start, bucket, events, unreachable: [], changes: 0 };
   nodes.push(made);
   return made;
 }
 
 async function started(self: Member): Promise<Node> {
   const made = await node(self);
-  await made.membership.start();
+  await made.start();
   await runtime.settle();
   return made;
 }
@@ -72,7 +68,7 @@ async function started(self: Member): Promise<Node> {
 /** Starts under the id of a stopped node. */
 async function successor(self: Member): Promise<Node> {
   const made = await node(self);
-  const start = made.membership.start();
+  const start = made.start();
   await runtime.advance(graceMs + 200);
   await start;
   return made;
@@ -200,16 +196,16 @@ describe("a renewal", () => {
 describe("an id in use", () => {
   test("is refused if its holder answers", async () => {
     await started(member("a", "other"));
-    const { membership } = await node(member("a"), true);
-    await expect(membership.start()).rejects.toMatchObject({ code: "NODE_ID_IN_USE" });
+    const { start } = await node(member("a"), true);
+    await expect(start()).rejects.toMatchObject({ code: "NODE_ID_IN_USE" });
   });
 
   test("is taken immediately once its holder is declared dead", async () => {
     const other = await started(member("a", "other"));
     const b = await started(member("b"));
     other.membership.stop();
-    const { membership } = await node(member("a"));
-    const seen = outcome(membership.start());
+    const { start } = await node(member("a"));
+    const seen = outcome(start());
     await runtime.advance(200);
     expect(seen.result).toBe("");
     expect(await b.membership.declareDead(member("a", "other"))).toBe(true);
@@ -219,8 +215,8 @@ describe("an id in use", () => {
 
   test("is refused if its holder is unreachable but still renews", async () => {
     await started(member("a", "other"));
-    const { membership } = await node(member("a"));
-    const seen = outcome(membership.start());
+    const { start } = await node(member("a"));
+    const seen = outcome(start());
     await runtime.advance(2 * heartbeatMs);
     expect(seen.result).toBe("NODE_ID_IN_USE");
   });
@@ -228,8 +224,8 @@ describe("an id in use", () => {
   test("is taken after a whole lease of silence, and not before", async () => {
     const other = await started(member("a", "other"));
     other.bucket.cutOff = true;
-    const { membership } = await node(member("a"));
-    const seen = outcome(membership.start());
+    const { start } = await node(member("a"));
+    const seen = outcome(start());
     await runtime.advance(graceMs - 1);
     expect(seen.result).toBe("");
     await runtime.advance(200);
@@ -245,9 +241,9 @@ describe("an id in use", () => {
     before.bucket.faults.push("held");
     await runtime.advance(heartbeatMs); // A renewal is on its way,
     before.membership.stop(); // and the process dies.
-    const { membership, bucket } = await node(member("a"), false, "before");
+    const { membership, start, bucket } = await node(member("a"), false, "before");
     bucket.faults.push("conflict"); // It arrives in between.
-    const seen = outcome(membership.start());
+    const seen = outcome(start());
     await runtime.advance(200);
     expect([seen.result, membership.leaseHolds]).toEqual(["started", true]);
     before.bucket.release();
@@ -257,9 +253,9 @@ describe("an id in use", () => {
 
   test("a node declared dead after an unacknowledged registration is fenced, and its death record stays", async () => {
     const other = await started(member("b"));
-    const { membership, bucket, events } = await node(member("a"));
+    const { membership, start, bucket, events } = await node(member("a"));
     bucket.faults.push("stored-unanswered");
-    const seen = outcome(membership.start());
+    const seen = outcome(start());
     await runtime.settle();
     expect(await other.membership.declareDead(member("a"))).toBe(true);
     const mark = await other.bucket.get("a");
@@ -277,7 +273,7 @@ describe("an id in use", () => {
     for (const fault of ["lost", "stored-unanswered", "conflict"] as const) {
       const made = await node(member(fault));
       made.bucket.faults.push(fault);
-      const seen = outcome(made.membership.start());
+      const seen = outcome(made.start());
       await runtime.advance(500);
       expect(seen.result).toBe("started");
       expect(made.events).toEqual(["regained"]);

@@ -8,19 +8,21 @@
  * rejoins as a new incarnation.
  */
 
+import { EventEmitter } from "node:events";
 import { messageOf } from "../../base/errors.ts";
-import { sleep, type Timer, untilNext } from "../../base/runtime.ts";
+import { type Runtime, sleep, type Timer, untilNext } from "../../base/runtime.ts";
 import type { Bucket } from "../../coordination/coordination.ts";
-import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
-import type { DiskReport } from "../partition-map/disks.ts";
+import type { PeerIdentity } from "../../peers/messages.ts";
+import type { Log } from "../../telemetry/log.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { clockDriftMax } from "./clocks.ts";
+import type { MembershipFacts } from "./facts.ts";
 import { markDead } from "./mark-dead.ts";
-import { encodeRecord, type LastMap, type MemberRecord } from "./member-record.ts";
-import { type MemberReport, MembershipView, type MembershipViewOptions } from "./membership-view.ts";
+import { encodeRecord, type MemberRecord } from "./member-record.ts";
+import { type MemberReport, MembershipView } from "./membership-view.ts";
 import { claimId } from "./registration.ts";
 import type { SharedSettings } from "./shared-settings.ts";
-import { SharedWatch, type SharingOptions } from "./shared-watch.ts";
+import { SharedWatch, type SharedWatchOptions } from "./shared-watch.ts";
 
 /** The maximum number of consecutive compare-and-set attempts, each on a newer revision. */
 const renewalAttempts = 5;
@@ -30,46 +32,41 @@ const staleReadDelayMs = 10;
 const purgedAfterLeases = 10;
 const spreadMsPerNode = 1;
 
-export interface MembershipOptions extends MembershipViewOptions, SharingOptions {
+export interface MembershipOptions {
+  readonly bucket: Bucket;
+  readonly peers: SharedWatchOptions["peers"];
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly heartbeatMs: number;
   readonly leaseMs: number;
   readonly self: Member;
-  readonly isClient?: boolean;
-  /** This node's values of the options that should match on all nodes. */
-  readonly settings?: SharedSettings;
-  /** The reachability report that is published with each renewal. If absent, no member is reported unreachable. */
-  reach?(): Pick<MemberRecord, "unreachable" | "unknown" | "cut" | "refusals">;
-  /** The data on this node's disk, which is published until the node is admitted. */
-  disk?(): DiskReport | undefined;
-  /** Identifies the last map that this node knows. Published with every renewal, in case the store loses the map. */
-  lastMap?(): LastMap | undefined;
-  /**
-   * Whether the map lists this incarnation as alive. Called if the store lost the records and this node's lease has
-   * lapsed, because its record then can't show whether it was declared dead. Rejects if the ring is closed.
-   */
-  isStillMember?(): Promise<boolean>;
-  /** Whether another incarnation that holds this node's id answers, at its address or through the store. */
-  isAlive(peer: PeerAddress): Promise<boolean>;
-  /** Whether this machine's kernel proves that the record's process has ended. */
-  hasExited?(record: MemberRecord): Promise<boolean>;
-  /** Whether the record's incarnation has certainly ended, because this node now has its disk. */
-  isPredecessor?(record: MemberRecord): boolean;
-  /** See `Registration.isOutsider`. */
-  isOutsider?(): boolean;
-  /** Called when the lease is first acquired, and when it is renewed after having lapsed. */
-  leaseRegained(): void;
-  /** Called when this incarnation was declared dead or has fenced itself. Nothing may be served under it any more. */
-  fenced(): void;
+  readonly isClient: boolean;
+  /** This node's values of the options that should match on all nodes. A client publishes none. */
+  readonly settings: SharedSettings | undefined;
   /** Reports the outcome of each heartbeat: an error, or none if the store answered. */
-  stored?(error?: unknown): void;
-  /** Called after each renewal attempt, whether or not the store answered. */
-  beat(): void;
+  stored(error?: unknown): void;
 }
 
-export class Membership {
+export interface MembershipEvents {
+  /** A member's record was added, changed or deleted. Mere renewals don't count. */
+  members: [];
+  /** The same for the record of a client. */
+  clients: [];
+  /** The lease was first acquired, or renewed after having lapsed. */
+  lease: [];
+  /** This incarnation was declared dead or has fenced itself. Listeners must stop all serving before they return. */
+  fenced: [];
+  /** A renewal was attempted, whether or not the store answered. */
+  beat: [];
+}
+
+export class Membership extends EventEmitter<MembershipEvents> {
   readonly #options: MembershipOptions;
   readonly view: MembershipView;
   readonly bucket: Bucket;
   #self: Member;
+  /** Set by {@link start}, before which no record is written. */
+  #facts!: MembershipFacts;
   #revision = 0;
   #beats = 0;
   /** Heartbeats since the lease was last renewed. A pause of this process counts as one, however long it is. */
@@ -95,10 +92,16 @@ export class Membership {
   #removal: Promise<void> = Promise.resolve();
 
   constructor(options: MembershipOptions) {
+    super();
     this.#options = options;
     this.#self = options.self;
     this.bucket = options.bucket;
-    this.view = new MembershipView(options);
+    this.view = new MembershipView({
+      runtime: options.runtime,
+      log: options.log,
+      changed: () => this.emit("members"),
+      clientsChanged: () => this.emit("clients"),
+    });
   }
 
   get self(): Member {
@@ -122,19 +125,21 @@ export class Membership {
   }
 
   /** Starts watching all records, and resolves once the existing ones have been seen. */
-  startWatch(): Promise<void> {
+  startWatch(facts: MembershipFacts): Promise<void> {
+    const { bucket, heartbeatMs, log, peers, runtime } = this.#options;
     this.#watchReady ??= new Promise<void>((resolve, reject) => {
       this.#watch = new SharedWatch({
-        ...this.#options,
+        bucket,
+        runtime,
+        heartbeatMs,
+        peers,
+        pollSources: () => facts.pollSources(),
         self: () => this.#self,
         change: (change) => this.view.observe(change),
         current: resolve,
         lost: () => this.#onStoreLoss(),
         ended: (error) => {
-          this.#options.log.error(
-            { event: "members-watch-ended", error: error.message },
-            "the membership watch ended",
-          );
+          log.error({ event: "members-watch-ended", error: error.message }, "the membership watch ended");
           reject(error);
         },
       });
@@ -143,8 +148,9 @@ export class Membership {
   }
 
   /** Registers this node. Throws NODE_ID_IN_USE if a live node has the id. */
-  async start(): Promise<void> {
-    await this.startWatch();
+  async start(facts: MembershipFacts): Promise<void> {
+    this.#facts = facts;
+    await this.startWatch(facts);
     this.#registering = this.#register();
     await this.#registering;
   }
@@ -180,7 +186,7 @@ export class Membership {
 
   /**
    * Fences this incarnation because the other members can't reach it. The order matters: the lease ends immediately;
-   * `fenced` is called and must stop all serving before it returns; only then is the record deleted, which tells the
+   * the listeners of `fenced` stop all serving; only then is the record deleted, which tells the
    * others that they may take over. Resolves when the store has answered or timed out. {@link rejoin} waits for that.
    */
   async isolate(): Promise<void> {
@@ -303,8 +309,13 @@ export class Membership {
   }
 
   async #register(): Promise<void> {
+    const { bucket, leaseMs, log, runtime } = this.#options;
     const isMine = await claimId(this.#self, {
-      ...this.#options,
+      bucket,
+      runtime,
+      log,
+      leaseMs,
+      facts: this.#facts,
       isPast: (record) => record.incarnation === this.#fencedIncarnation,
       write: (revision) => this.#write(revision),
       waitMs: (record) => this.#waitMs(record),
@@ -328,15 +339,15 @@ export class Membership {
     const { bucket, runtime, leaseMs } = this.#options;
     const sentAtMs = runtime.monotonicMs();
     const self = this.#self;
-    const lastMap = this.#options.lastMap?.();
-    const disk = this.#options.disk?.();
+    const lastMap = this.#facts.lastMap();
+    const disk = this.#facts.disk();
     const value = encodeRecord({
       ...self,
       dead: false,
-      ...(this.#options.isClient === true && { role: "client" }),
+      ...(this.#options.isClient && { role: "client" }),
       leaseMs,
       ...(this.#options.settings !== undefined && { settings: this.#options.settings }),
-      ...this.#options.reach?.(),
+      ...this.#facts.reach(),
       ...(lastMap !== undefined && { lastTable: lastMap }),
       ...(disk !== undefined && { disk }),
       beat: ++this.#beats,
@@ -360,7 +371,7 @@ export class Membership {
     if (!this.leaseHolds) return true;
     this.#missedBeats = 0;
     if (late) this.#steadySinceMs = runtime.monotonicMs();
-    if (lapsed) this.#options.leaseRegained();
+    if (lapsed) this.emit("lease");
     return true;
   }
 
@@ -379,7 +390,7 @@ export class Membership {
     const { incarnation } = this.#self;
     let isMember: boolean;
     try {
-      isMember = (await this.#options.isStillMember?.()) ?? true;
+      isMember = await this.#facts.isStillMember();
     } catch {
       return;
     }
@@ -416,7 +427,7 @@ export class Membership {
       this.#renewing = undefined;
     });
     await this.#renewing;
-    this.#options.beat();
+    this.emit("beat");
   }
 
   async #renew(): Promise<void> {
@@ -424,7 +435,7 @@ export class Membership {
     try {
       for (let attempt = 0; attempt < renewalAttempts && !this.#stopped; attempt++) {
         const isStored = await this.#write(this.#revision);
-        this.#options.stored?.();
+        this.#options.stored();
         if (isStored || !this.#registered) return;
         // The revision has changed, either by an earlier write of ours whose reply was lost, or because
         // another node marked us dead.
@@ -437,7 +448,7 @@ export class Membership {
         if (whose === "unknown") await sleep(runtime, staleReadDelayMs);
       }
     } catch (error) {
-      this.#options.stored?.(error);
+      this.#options.stored(error);
       log.warn(
         { event: "heartbeat-unanswered", error: messageOf(error) },
         "the coordination store did not confirm a heartbeat",
@@ -477,6 +488,6 @@ export class Membership {
     this.#timer?.cancel();
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY;
     this.#steadySinceMs = Number.POSITIVE_INFINITY;
-    if (!this.#stopped) this.#options.fenced();
+    if (!this.#stopped) this.emit("fenced");
   }
 }

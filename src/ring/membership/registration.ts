@@ -4,9 +4,10 @@ import { isTransientStoreError, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { Bucket, Entry } from "../../coordination/coordination.ts";
 import { formatAddress } from "../../net/addresses.ts";
-import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
+import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { aboutOf } from "../partition-map/partition-map.ts";
+import type { MembershipFacts } from "./facts.ts";
 import { decodeRecord, type MemberRecord } from "./member-record.ts";
 
 export interface Registration {
@@ -14,22 +15,15 @@ export interface Registration {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly leaseMs: number;
-  /** Whether another incarnation that holds the id answers, at its address or through the store. */
-  isAlive(peer: PeerAddress): Promise<boolean>;
-  /** Whether this machine's kernel proves that the record's process has ended. */
-  hasExited?(record: MemberRecord): Promise<boolean>;
+  readonly facts: MembershipFacts;
   /** Writes this node's record over `revision`, or creates it for 0. Returns false on a conflict. */
   write(revision: number): Promise<boolean>;
   /** Whether the record's incarnation was this process before fencing. */
   isPast(record: MemberRecord): boolean;
-  /** Whether the record's node has certainly ended, because this one has its disk. */
-  isPredecessor?(record: MemberRecord): boolean;
   /**
    * How long a member must be silent before its lease has certainly run out. `record` is undefined if it is unreadable.
    */
   waitMs(record: MemberRecord | undefined): number;
-  /** An outsider must not take the id of a silent member, because that declares it dead. */
-  isOutsider?(): boolean;
   isStopped(): boolean;
 }
 
@@ -42,7 +36,7 @@ export async function claimId(
   { id, incarnation }: PeerIdentity,
   registration: Registration,
 ): Promise<boolean> {
-  const { bucket, runtime, log, leaseMs, isAlive, hasExited, isPast, write, isStopped } = registration;
+  const { bucket, runtime, log, leaseMs, facts, isPast, write, isStopped } = registration;
   let holder: { revision: number; sinceMs: number } | undefined;
   const giveUpAtMs = runtime.monotonicMs() + 10 * leaseMs;
   while (!isStopped()) {
@@ -63,11 +57,11 @@ export async function claimId(
         const isRenewed = entry.revision > holder.revision;
         if (record === undefined) {
           if (isRenewed) throw foreignKeyError(entry, bucket.name);
-        } else if (isRenewed || (await isAlive(record))) throw idInUseError(record);
+        } else if (isRenewed || (await facts.isAlive(record))) throw idInUseError(record);
         // Silence proves nothing, so wait out the lease. If the other members prove a crash, they mark the
         // record dead sooner.
         free = hasWaitedOutLease(holder.sinceMs, record, registration);
-        free ||= record !== undefined && (await hasExited?.(record)) === true;
+        free ||= record !== undefined && (await facts.hasExited(record));
         if (isFirst && !free) logWait(log, id, record);
       }
       if (free && (await write(entry?.revision ?? 0))) return true;
@@ -82,20 +76,17 @@ export async function claimId(
 function hasWaitedOutLease(
   sinceMs: number,
   record: MemberRecord | undefined,
-  { isOutsider, runtime, waitMs }: Registration,
+  { runtime, facts, waitMs }: Registration,
 ): boolean {
-  return runtime.monotonicMs() - sinceMs >= waitMs(record) && isOutsider?.() !== true;
+  return runtime.monotonicMs() - sinceMs >= waitMs(record) && !facts.isOutsider();
 }
 
 /**
  * Whether the record is that of this disk's previous node. If so, first waits until that node's near cache has expired,
  * because only its thread may have died.
  */
-async function waitOutPredecessor(
-  record: MemberRecord,
-  { isPredecessor, runtime }: Registration,
-): Promise<boolean> {
-  if (isPredecessor?.(record) !== true) return false;
+async function waitOutPredecessor(record: MemberRecord, { runtime, facts }: Registration): Promise<boolean> {
+  if (!facts.isPredecessor(record)) return false;
   const { lingersMs = 0 } = aboutOf(record);
   if (lingersMs > 0) await sleep(runtime, lingersMs);
   return true;

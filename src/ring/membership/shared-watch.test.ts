@@ -86,6 +86,8 @@ async function start(id: string): Promise<Node> {
   const node: Node = {
     ...{ id, bucket, seen, losses: 0 },
     watch: new SharedWatch({
+      current() {},
+      ended() {},
       ...{
         bucket,
         runtime,

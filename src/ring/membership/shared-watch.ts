@@ -31,7 +31,7 @@ const lateHeartbeats = 0.75;
 /** Up to this cluster size every node watches the store itself, which is cheaper and slightly faster. */
 const defaultSelfWatchingMax = 8;
 
-export interface SharingOptions {
+export interface SharedWatchOptions extends Required<WatchHandlers> {
   readonly bucket: Bucket;
   readonly runtime: Runtime;
   readonly heartbeatMs: number;
@@ -40,9 +40,6 @@ export interface SharingOptions {
    * The members to poll, in order of preference; may include this node. If empty, this node watches the store itself.
    */
   pollSources(): readonly PeerAddress[];
-}
-
-export interface SharedWatchOptions extends SharingOptions, WatchHandlers {
   self(): PeerIdentity;
 }
 
@@ -97,7 +94,7 @@ export class SharedWatch {
       change: (change) => this.#onChange(change),
       current: () => {
         this.#isCurrent = true;
-        options.current?.();
+        options.current();
       },
       lost: () => {
         this.#log.lost();
@@ -107,7 +104,7 @@ export class SharedWatch {
         this.#watchDirectly();
         options.lost();
       },
-      ended: (error) => options.ended?.(error),
+      ended: (error) => options.ended(error),
     });
   }
 

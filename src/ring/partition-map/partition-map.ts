@@ -168,6 +168,11 @@ export function includes(map: PartitionMap, { id, incarnation }: PeerIdentity): 
   return memberOf(map, id)?.incarnation === incarnation;
 }
 
+export function isListedAlive(map: PartitionMap, { id, incarnation }: PeerIdentity): boolean {
+  const member = memberOf(map, id);
+  return member?.incarnation === incarnation && member.dead === "";
+}
+
 export function withoutSummary({ summary: _, ...assignment }: Assignment): Assignment {
   return assignment;
 }

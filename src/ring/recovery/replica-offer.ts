@@ -4,6 +4,7 @@
  */
 import { Feature, supports } from "../../config/features.ts";
 import { type DiskReport, diskReport, type RingDisk } from "../partition-map/disks.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
 import { featureLevelOf, isDifferentCluster, type PartitionMap } from "../partition-map/partition-map.ts";
 import { encodePositions, type Position } from "../partition-map/position.ts";
 import type { RecoveryRequest } from "../partition-map/recovery-request.ts";
@@ -14,12 +15,14 @@ const incarnationsMax = 16;
 export class ReplicaOffer {
   readonly #disk: RingDisk | undefined;
   readonly #data: LocalData;
+  readonly #mapStore: MapStore;
   /** Earlier incarnations of this process. */
   #incarnations: string[] = [];
 
-  constructor(disk: RingDisk | undefined, data: LocalData) {
+  constructor(disk: RingDisk | undefined, data: LocalData, mapStore: MapStore) {
     this.#disk = disk;
     this.#data = data;
+    this.#mapStore = mapStore;
   }
 
   fenced(incarnation: string): void {
@@ -27,11 +30,8 @@ export class ReplicaOffer {
   }
 
   /** Builds the report for this node's record. Returns undefined if the node has no data to offer. */
-  report(
-    map: PartitionMap,
-    request: RecoveryRequest | undefined,
-    hasYielded: boolean,
-  ): DiskReport | undefined {
+  report(hasYielded: boolean): DiskReport | undefined {
+    const { map, recoveryRequest } = this.#mapStore;
     // A node that has yielded gives up its own partitions, but not the data that it had loaded from a disk.
     if (hasYielded && this.#disk === undefined) return undefined;
     const replicas = this.#data.retained() ?? new Map<number, Position>();
@@ -40,7 +40,7 @@ export class ReplicaOffer {
     return {
       ...diskReport(this.#disk?.boots ?? [], replicas.keys(), map.assignments.length),
       ...(hasPositions && { positions: encodePositions(replicas), incarnations: this.#incarnations }),
-      ...this.#folder(map, request),
+      ...this.#folder(map, recoveryRequest),
     };
   }
 

@@ -146,7 +146,7 @@ export class Candidacy {
     const { unreached } = this.#history;
     if (unreached === undefined) return "candidate";
     const { coordination, crashDetector, mapStore, membership, offer, runtime } = this.#context;
-    const report = offer();
+    const report = offer.report(this.hasYielded);
     return decideEligibility(mapStore.map, membership.self, {
       ...unreached,
       unreached: unreached.members.map((member) => {

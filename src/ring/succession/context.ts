@@ -6,9 +6,9 @@ import type { Log } from "../../telemetry/log.ts";
 import type { Connectivity } from "../coordinator/connectivity.ts";
 import type { CrashDetector } from "../health/crash-detector.ts";
 import type { Membership } from "../membership/membership.ts";
-import type { DiskReport } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import type { LocalData } from "../recovery/local-data.ts";
+import type { ReplicaOffer } from "../recovery/replica-offer.ts";
 
 /** The services from which the succession checks collect the evidence for `ring/decisions/`. */
 export interface Context {
@@ -23,5 +23,5 @@ export interface Context {
   readonly crashDetector: CrashDetector;
   readonly clusterFlags: string;
   readonly localData: LocalData;
-  offer(): DiskReport | undefined;
+  readonly offer: Pick<ReplicaOffer, "report">;
 }

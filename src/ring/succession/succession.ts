@@ -2,6 +2,7 @@
  * Runs the checks on which the succession of members depends, and takes this node out of the cluster when it yields or
  * is removed.
  */
+import { EventEmitter } from "node:events";
 import type { Bucket } from "../../coordination/coordination.ts";
 import { warnUnlessLogged } from "../../telemetry/default-log.ts";
 import type { Isolation } from "../health/isolation.ts";
@@ -16,15 +17,18 @@ import { Yielding } from "./yielding.ts";
 export interface SuccessionOptions extends Context {
   readonly bucket: Bucket;
   readonly isolation: Isolation;
-  /** Absent if the node makes only one attempt to join. */
-  readonly joinHistory?: JoinHistory | undefined;
-  /** Called when a round of probes has found members missing. */
-  missed(): void;
-  /** Called when an operator has removed this node, which must then hand its partitions over and leave. */
-  removed(): void;
+  /** Undefined if the node makes only one attempt to join. */
+  readonly joinHistory: JoinHistory | undefined;
 }
 
-export class Succession {
+export interface SuccessionEvents {
+  /** A round of probes has found members missing. */
+  missed: [];
+  /** An operator has removed this node, which must now hand its partitions over and leave. */
+  removed: [];
+}
+
+export class Succession extends EventEmitter<SuccessionEvents> {
   readonly candidacy: Candidacy;
   readonly missing: MissingMembers;
   readonly loopback: LoopbackCheck;
@@ -35,6 +39,7 @@ export class Succession {
   #removalNotice = "";
 
   constructor(options: SuccessionOptions) {
+    super();
     this.#options = options;
     this.#removedMembers = new RemovedMembers(options.bucket, () => this.#leaveIfRemoved());
     this.candidacy = new Candidacy(options, this.#removedMembers, options.joinHistory);
@@ -67,7 +72,7 @@ export class Succession {
   /** Must be called at every heartbeat. */
   async beat(isCoordinator: boolean): Promise<void> {
     void this.#yielding.check((claimants) => this.#yield(claimants));
-    if (await this.missing.probe(isCoordinator)) this.#options.missed();
+    if (await this.missing.probe(isCoordinator)) this.emit("missed");
   }
 
   stop(): void {
@@ -86,11 +91,11 @@ export class Succession {
   }
 
   #leaveIfRemoved(): void {
-    const { log, membership, removed } = this.#options;
+    const { log, membership } = this.#options;
     if (this.isRemoved || !this.#removedMembers.includes(membership.self)) return;
     this.#removalNotice = `${membership.self.id} was removed from the cluster with \`ringcache remove\`, and rejoins only if it is restarted`;
     log.error({ event: "removed" }, this.#removalNotice);
     this.candidacy.isStopped = true;
-    removed();
+    this.emit("removed");
   }
 }

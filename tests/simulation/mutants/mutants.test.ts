@@ -266,7 +266,6 @@ test("the leaseFromAnswer mutant counts a peer lease from the reply", () => {
     leaseMs,
     heartbeatMs: 1_000,
     mayGrant: () => true,
-    changed: () => {},
   });
   onTestFinished(() => heartbeats.stop());
   heartbeats.setMembers(a, [b]);

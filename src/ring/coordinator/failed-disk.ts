@@ -2,26 +2,31 @@
  * Handles the failure of this node's disk. Until the map records that the node has no disk, its partitions could resume
  * from that disk if all their holders died. Meanwhile the node must not acknowledge anything that the disk may lack.
  */
-import type { Coordinator } from "./coordinator/coordinator.ts";
-import type { Membership } from "./membership/membership.ts";
-import { hasDisk, withoutDisk } from "./partition-map/disks.ts";
-import type { MapStore } from "./partition-map/map-store.ts";
-import { aboutOf, memberOf, type PartitionMap } from "./partition-map/partition-map.ts";
+import { EventEmitter } from "node:events";
+import type { Membership } from "../membership/membership.ts";
+import { hasDisk, withoutDisk } from "../partition-map/disks.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
+import { aboutOf, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import type { Coordinator } from "./coordinator.ts";
 
 export interface FailedDiskOptions {
   readonly mapStore: MapStore;
   readonly membership: Membership;
   readonly coordinator: Coordinator;
-  /** Called when the requests that had to wait can be served again. */
-  regained(): void;
 }
 
-export class FailedDisk {
+export interface FailedDiskEvents {
+  /** The cluster no longer relies on the disk, so the requests that had to wait can be served. */
+  forgotten: [];
+}
+
+export class FailedDisk extends EventEmitter<FailedDiskEvents> {
   /** The disk has failed, but the cluster may still rely on it. */
   isReliedOn = false;
   readonly #options: FailedDiskOptions;
 
   constructor(options: FailedDiskOptions) {
+    super();
     this.#options = options;
   }
 
@@ -40,7 +45,7 @@ export class FailedDisk {
     coordinator.planNow();
     await forgotten;
     this.isReliedOn = false;
-    this.#options.regained();
+    this.emit("forgotten");
   }
 
   #isForgotten(map: PartitionMap): boolean {
