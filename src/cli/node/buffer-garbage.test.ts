@@ -6,10 +6,13 @@ const megabyte = 1024 * 1024;
 
 function watched(residentMb: number, sizeMbMax = () => 405) {
   const runtime = new ManualRuntime();
-  const state = { bufferMb: 20, started: 0, run: 0 };
+  const state = { bufferMb: 20, residentMb, polls: 0, started: 0, run: 0 };
   const collector = {
-    residentBytes: () => residentMb * megabyte,
-    bufferBytes: () => state.bufferMb * megabyte,
+    residentBytes: () => state.residentMb * megabyte,
+    bufferBytes: () => {
+      state.polls++;
+      return state.bufferMb * megabyte;
+    },
     start: () => void state.started++,
     run: () => {
       state.started++;
@@ -55,6 +58,28 @@ test("the container size follows a raised memory limit", async () => {
   expect(await startedAt(40)).toBe(1);
   sizeMbMax = 2_000;
   expect(await startedAt(100)).toBe(1);
+});
+
+test.each([
+  [100, 250],
+  [200, 50],
+  [520, 10],
+  [10_000, 4],
+])("%i MB from the container size, a busy node polls %i times a second", async (leftMb, polls) => {
+  const { runtime, state } = watched(330, () => 330 + leftMb);
+  state.polls = 0;
+  await runtime.advance(1_000);
+  expect(state.polls).toBe(polls);
+});
+
+test("garbage that grows by 4 MB a millisecond is collected as soon as it nears the container size", async () => {
+  const { runtime, state } = watched(100, () => 1_000);
+  while (state.started === 0) {
+    state.residentMb += 4;
+    state.bufferMb += 4;
+    await runtime.advance(1);
+  }
+  expect(1_000 - state.residentMb).toBeGreaterThanOrEqual(120 - 4 * 4);
 });
 
 test("an idle node stops polling its buffer usage", async () => {

@@ -15,7 +15,10 @@ const jumpBytes = 12 * megabyte;
 /** A collection starts when buffers have grown by this much since the last one, but not below the minimum. */
 const growthBytes = 16 * megabyte;
 const buffersBytesMin = 32 * megabyte;
-const pollMs = 4;
+/** Within the margin, the polling interval is the minimum. Beyond it, it is the time in which the fastest growth could get there. */
+const pollMsMin = 4;
+const pollMsMax = 250;
+const growthBytesPerMsMax = 4 * megabyte;
 /** Polling ends this long after the last collection, so that an idle node doesn't wake for it. */
 const pollForMs = 2_000;
 
@@ -73,14 +76,15 @@ export class BufferGarbage {
     const bytes = collector.bufferBytes();
     this.#lowBytes = Math.min(this.#lowBytes, bytes);
     const hasGrown = bytes > Math.max(this.#lowBytes + growthBytes, buffersBytesMin);
-    const leftBytes = hasGrown ? this.#sizeBytesMax() - collector.residentBytes() : marginBytes;
-    if (leftBytes < marginBytes) {
+    const leftBytes = this.#sizeBytesMax() - collector.residentBytes();
+    if (hasGrown && leftBytes < marginBytes) {
       if (leftBytes < urgentMarginBytes || bytes - this.#lastBytes >= jumpBytes) collector.run();
       else collector.start();
       this.#lowBytes = collector.bufferBytes();
       this.#lastBytes = this.#lowBytes;
     } else this.#lastBytes = bytes;
     this.#isPolling = this.#runtime.monotonicMs() < this.#pollUntilMs;
-    if (this.#isPolling) this.#runtime.after(pollMs, () => this.#poll());
+    const pollMs = Math.min(Math.max((leftBytes - marginBytes) / growthBytesPerMsMax, pollMsMin), pollMsMax);
+    if (this.#isPolling) this.#runtime.after(Math.floor(pollMs), () => this.#poll());
   }
 }
