@@ -148,3 +148,14 @@ export const defaultNodeConfig: NodeConfig = {
  */
 export const atticPolicies = ["refuse", "discard"] as const;
 export type AtticPolicy = (typeof atticPolicies)[number];
+
+/** The durability policies: see `disk/journal.ts`. */
+export const fsyncPolicies = ["always", "everysec", "never"] as const;
+export type Fsync = (typeof fsyncPolicies)[number];
+
+/**
+ * `secret`: TLS with the cluster secret. `certificate`: mutual TLS with certificates. `off`: plaintext
+ * between nodes that both have TLS off. Two nodes with different modes use the secret.
+ */
+export const peerTlsModes = ["secret", "certificate", "off"] as const;
+export type PeerTls = (typeof peerTlsModes)[number];

@@ -27,6 +27,7 @@
  */
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
+import type { Fsync } from "../config/config.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { FolderReading } from "../telemetry/metrics/snapshot.ts";
 import { atticFolder, type CheckpointContent, Checkpoints, partsFolder } from "./checkpoints.ts";
@@ -36,7 +37,6 @@ import { type DiskOwner, Identity } from "./identity.ts";
 import { Journal } from "./journal.ts";
 import { JournalFiles } from "./journal-files.ts";
 import { type JournalFile, journalFolder } from "./journal-reader.ts";
-import type { Fsync } from "./journal-sync.ts";
 import { Lock } from "./lock.ts";
 import { type PartitionLoader, type ReadProgress, Recovery } from "./recovery.ts";
 import { Reserve } from "./reserve.ts";

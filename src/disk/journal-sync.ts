@@ -1,10 +1,7 @@
 /** Schedules the journal's syncs: every second, or when a caller waits for one. */
 import type { Runtime, Timer } from "../base/runtime.ts";
+import type { Fsync } from "../config/config.ts";
 import type { JournalFiles } from "./journal-files.ts";
-
-/** The durability policies: see `journal.ts`. */
-export const fsyncPolicies = ["always", "everysec", "never"] as const;
-export type Fsync = (typeof fsyncPolicies)[number];
 
 /**
  * With `everysec`: the age of an unsynced write at which a sync starts, and the age at which new writes block

@@ -14,10 +14,11 @@
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
 import { transitBuffer } from "../base/transit-buffer.ts";
+import type { Fsync } from "../config/config.ts";
 import { bodyBytesMax, FrameKind, FrameSlab, frameBytesMax, frameBytesOf } from "./frames.ts";
 import type { JournalFiles } from "./journal-files.ts";
 import type { JournalEnd } from "./journal-reader.ts";
-import { type Fsync, JournalSync } from "./journal-sync.ts";
+import { JournalSync } from "./journal-sync.ts";
 import { JournalWriter } from "./journal-writer.ts";
 import type { Reserve } from "./reserve.ts";
 

@@ -1,19 +1,13 @@
 /** Builds the transport for peer links from the node's TLS and secret options. */
 import { createSecretKey, type KeyObject } from "node:crypto";
 import type { Runtime } from "../base/runtime.ts";
+import type { PeerTls } from "../config/config.ts";
 import type { LinkProtection } from "../config/release.ts";
 import type { Certificates } from "../net/tls/certificates.ts";
 import { LiveFiles, type Parse } from "../net/tls/live-files.ts";
 import type { Log } from "../telemetry/log.ts";
 import { TlsTransport } from "./tls.ts";
 import type { Transport } from "./transport.ts";
-
-/**
- * `secret`: TLS with the cluster secret. `certificate`: mutual TLS with certificates. `off`: plaintext
- * between nodes that both have TLS off. Two nodes with different modes use the secret.
- */
-export const peerTlsModes = ["secret", "certificate", "off"] as const;
-export type PeerTls = (typeof peerTlsModes)[number];
 
 const protections = { secret: "secret", certificate: "certificate", off: "plain" } as const satisfies Record<
   PeerTls,

@@ -309,6 +309,7 @@ export function hasEnded({ xid }: Writer, snapshot: string): boolean {
 
 /** Whether `snapshot` sees every transaction that `other` sees. */
 export function seesAllOf(snapshot: string, other: string): boolean {
-  const [a, b] = [parseSnapshot(snapshot), parseSnapshot(other)];
+  const a = parseSnapshot(snapshot);
+  const b = parseSnapshot(other);
   return a.xmax >= b.xmax && a.running.every((xid) => xid >= b.xmax || b.running.includes(xid));
 }

@@ -26,7 +26,8 @@ const digestLength = 16;
 
 /** `entries` must be all of the table's entries from each of their transactions. */
 export function changedRowsOf(table: CatalogTable, entries: readonly LogEntry[]): ChangedRows[] {
-  const [rows, candidates]: [ChangedRows[], Candidate[]] = [[], []];
+  const rows: ChangedRows[] = [];
+  const candidates: Candidate[] = [];
   for (const { xid, hashes, details } of entries) {
     const [operation, layout, ...items] = details ?? [];
     // Otherwise the trigger has compared other columns than the table has.
@@ -35,7 +36,8 @@ export function changedRowsOf(table: CatalogTable, entries: readonly LogEntry[])
       rows.push({ hashes: hashes.flat(), columns: [uncomparedColumns, ...(items as string[])] });
     else
       for (const [i, ofRow] of hashes.entries()) {
-        const [row, digest] = [{ hashes: ofRow, columns: undefined }, items[i]];
+        const row = { hashes: ofRow, columns: undefined };
+        const digest = items[i];
         // An equal row that moves from a child table to its parent would appear in `ONLY parent`.
         if (!isKnown || !digest || table.members.length > 1) rows.push(row);
         else candidates.push({ ...row, xid, isDeleted: operation === "DELETE", digest });

@@ -178,7 +178,8 @@ function changesByTable({ tables, changes }: LogReading): Changes {
 /** Beyond {@link hashesMax} values, the tables with the most changes are invalidated whole. */
 function tagsOf(changes: Changes, tags: Tags): { invalidated: string[]; columns: ColumnsByTag } {
   const sizeOf = (change: TableChange | undefined): number => change?.hashes.length ?? 0;
-  const [invalidated, columns] = [[] as string[], new Map<string, Set<string> | undefined>()];
+  const invalidated: string[] = [];
+  const columns = new Map<string, Set<string> | undefined>();
   let hashesLeft = hashesMax;
   for (const [name, found] of [...changes].sort(([, a], [, b]) => sizeOf(a) - sizeOf(b))) {
     hashesLeft -= sizeOf(found);

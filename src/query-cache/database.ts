@@ -5,7 +5,7 @@ import { type Runtime, raceTimeout } from "../base/runtime.ts";
 import type { PostgresClient, Row } from "../coordination/postgres/client.ts";
 import { isLoginRefused, ReadOnlyError, sqlStateOf } from "../coordination/postgres/errors.ts";
 import { connectToPrimary, requireVersion } from "../coordination/postgres/primary.ts";
-import type { PostgresTarget } from "../coordination/postgres/url.ts";
+import { defaultSchema, type PostgresTarget } from "../coordination/postgres/url.ts";
 import { literal } from "./sql.ts";
 
 /** Connections close at this age, so that DNS changes take effect and an idle process holds no connection. */
@@ -14,8 +14,20 @@ const connectionLifeMs = 60_000;
 const graceMs = 1_000;
 const refusedPauseMs = backoff({ firstMs: 250, maxMs: 10_000 });
 
+/** A database whose settings are missing or invalid. It counts as unavailable, and no connection is attempted. */
+export interface UnknownTarget extends Pick<PostgresTarget, "location" | "schema" | "searchPath" | "user"> {
+  readonly error: RingcacheError;
+}
+
+export type DatabaseTarget = PostgresTarget | UnknownTarget;
+
+export function unknownTarget(error: RingcacheError): UnknownTarget {
+  // PostgreSQL reserves the role name `none`, so `installSql` grants nothing.
+  return { error, location: "none", schema: defaultSchema, searchPath: "", user: "none" };
+}
+
 export class Database {
-  readonly target: PostgresTarget;
+  readonly target: DatabaseTarget;
   readonly #runtime: Runtime;
   readonly #timeoutMs: number;
   readonly #settings: string;
@@ -25,7 +37,7 @@ export class Database {
   #refusal: { readonly error: RingcacheError; readonly count: number; readonly untilMs: number } | undefined;
   #queue: Promise<unknown> = Promise.resolve();
 
-  constructor(target: PostgresTarget, runtime: Runtime, timeoutMs: number) {
+  constructor(target: DatabaseTarget, runtime: Runtime, timeoutMs: number) {
     this.target = target;
     this.#runtime = runtime;
     this.#timeoutMs = timeoutMs;
@@ -44,7 +56,7 @@ export class Database {
    */
   query(sql: string): Promise<Row | undefined> {
     return this.#enqueue(() => this.#execute(sql)).catch((error: unknown) => {
-      throw this.#closing.signal.aborted ? closedError() : databaseErrorOf(error, this.target.location);
+      throw this.#closing.signal.aborted ? closedError() : databaseErrorOf(error, this.target);
     });
   }
 
@@ -77,19 +89,21 @@ export class Database {
   }
 
   async #connect(): Promise<PostgresClient> {
+    const { target } = this;
+    if ("error" in target) throw target.error;
     const prepare = async (client: PostgresClient): Promise<PostgresClient> => {
       client.unref();
       const [server] = await client.query(
         "SELECT current_setting('server_version_num') AS version, pg_is_in_recovery() AS is_standby",
       );
-      requireVersion(Number(server!.version), this.target.location);
+      requireVersion(Number(server!.version), target.location);
       // A standby's snapshots omit running transactions.
       if (server!.is_standby === "t") throw new ReadOnlyError();
       return client;
     };
     if (this.#refusal !== undefined && this.#runtime.monotonicMs() < this.#refusal.untilMs)
       throw this.#refusal.error;
-    const connecting = connectToPrimary(this.target, this.#runtime, prepare, this.#closing.signal);
+    const connecting = connectToPrimary(target, this.#runtime, prepare, this.#closing.signal);
     const client = await connecting.catch((error: RingcacheError) => {
       const count = (this.#refusal?.count ?? -1) + 1;
       if (isLoginRefused(error))
@@ -117,11 +131,13 @@ function mayNeedAnotherServer(error: unknown): boolean {
   return /^(08|57P|0A|25006|$)/.test(sqlStateOf(error));
 }
 
-function databaseErrorOf(cause: unknown, location: string): RingcacheError {
+function databaseErrorOf(cause: unknown, target: DatabaseTarget): RingcacheError {
+  if ("error" in target)
+    return new RingcacheError("DATABASE_UNAVAILABLE", messageOf(target.error.cause), { cause });
   const isOwn = cause instanceof RingcacheError;
   // Class 42 has the missing objects and privileges, and 3F the missing schemas.
   const isRefusal = isOwn ? cause.code !== "COORDINATION_UNAVAILABLE" : /^(42|3F)/.test(sqlStateOf(cause));
-  const message = isOwn ? cause.message : `PostgreSQL at ${location}: ${messageOf(cause)}`;
+  const message = isOwn ? cause.message : `PostgreSQL at ${target.location}: ${messageOf(cause)}`;
   return new RingcacheError(isRefusal ? "DATABASE_REFUSED" : "DATABASE_UNAVAILABLE", message, { cause });
 }
 

@@ -35,6 +35,9 @@ export interface Position {
 /** A reading that has been applied, and after which only a new row in the log can mean a change of rows. */
 export type Followed = Pick<LogReading, "head" | "snapshot">;
 
+/** Called with each reading that has been applied, and the cursor from which it was read. */
+export type OnReading = (reading: LogReading, cursor: Cursor | undefined) => void;
+
 export interface FollowerParts {
   readonly backend: QueryBackend<Cache>;
   readonly log: ChangeLog;
@@ -57,18 +60,18 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
   invalidations = 0;
   resets = 0;
   followed: Followed | undefined;
-  /** Called with each reading that has been applied, and the cursor from which it was read. */
-  onReading: (reading: LogReading, cursor: Cursor | undefined) => void = () => {};
   readonly #parts: FollowerParts;
   readonly #position: Position;
+  readonly #onReading: OnReading | undefined;
   #generation: string | undefined;
   #isQuiet = false;
   /** The last complete catch-up. */
   #last: { readonly check: CatalogCheck; readonly tags: Tags } | undefined;
 
-  constructor(parts: FollowerParts, position: Position) {
+  constructor(parts: FollowerParts, position: Position, onReading?: OnReading) {
     this.#parts = parts;
     this.#position = position;
+    this.#onReading = onReading;
   }
 
   /** Resolves with an error if invalidation succeeded but caching is impossible. For `isSync`, see {@link advance}. */
@@ -148,7 +151,7 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
     this.invalidations += changes.invalidated.length;
     // The end of a listed writer invalidates its table without a row.
     this.followed = next?.writers.length === 0 ? reading : undefined;
-    this.onReading(reading, cursor);
+    this.#onReading?.(reading, cursor);
   }
 
   /** Reads the cursor, then the log. Repeats once if the log has a new generation, because each has its own cursor. */

@@ -37,17 +37,19 @@ export interface Watcher {
 /** What a commit may have changed. */
 export type Changed = "catalog" | "rows";
 
+/** Called with the duration of each catch-up that a read has started. */
+type OnCatchUp = (kind: Changed | "scheduled", durationMs: number) => void;
+
 export class Freshness<State> {
   /** The result of the last complete catch-up. */
   state: State | undefined;
   /** Set if the latest catch-up has failed or is overdue. */
   failure: RingcacheError | undefined;
-  /** Called with the duration of each catch-up that a read has started. */
-  onCatchUp: (kind: Changed | "scheduled", durationMs: number) => void = () => {};
   readonly #catchUps: CatchUps<State>;
   readonly #watcher: Watcher;
   readonly #runtime: Runtime;
   readonly #maxLagMs: number;
+  readonly #onCatchUp: OnCatchUp | undefined;
   readonly #resumes: ResumeGuard;
   readonly #rows = new NextRun(() => this.#runOnRows());
   /** Up to when each kind of change is known to have been handled, and when the process last learned of such a commit. */
@@ -61,7 +63,14 @@ export class Freshness<State> {
   /** The catch-up that follows the running one, for all calls of {@link sync} since that one started. */
   #queued: Promise<void> | undefined;
 
-  constructor(catchUps: CatchUps<State>, watcher: Watcher, runtime: Runtime, maxLagMs: number) {
+  constructor(
+    catchUps: CatchUps<State>,
+    watcher: Watcher,
+    runtime: Runtime,
+    maxLagMs: number,
+    onCatchUp?: OnCatchUp,
+  ) {
+    this.#onCatchUp = onCatchUp;
     this.#catchUps = catchUps;
     this.#watcher = watcher;
     this.#runtime = runtime;
@@ -156,7 +165,8 @@ export class Freshness<State> {
     while (this.#asOfMs.catalog < neededMs) {
       if (this.failure !== undefined) return this.failure;
       if (this.#running === undefined) this.#reportDuration("catalog", this.#start(false));
-      const [running, leftMs] = [this.#running!, untilMs - this.#runtime.monotonicMs()];
+      const running = this.#running!;
+      const leftMs = untilMs - this.#runtime.monotonicMs();
       running.doneOrOverdue ??= Promise.race([running.done.catch(() => {}), this.#failWhenOverdue(running)]);
       if (leftMs <= 0) return slowError;
       await settledWithin(this.#runtime, running.doneOrOverdue, leftMs);
@@ -194,7 +204,7 @@ export class Freshness<State> {
 
   #reportDuration(kind: Changed | "scheduled", catchUp: Promise<unknown>): void {
     const startMs = this.#runtime.monotonicMs();
-    const report = (): void => this.onCatchUp(kind, this.#runtime.monotonicMs() - startMs);
+    const report = (): void => this.#onCatchUp?.(kind, this.#runtime.monotonicMs() - startMs);
     catchUp.then(report, report);
   }
 
@@ -223,7 +233,8 @@ export class Freshness<State> {
     try {
       // The catch-up handles only the signals that were read before it.
       await this.#watcher.observe();
-      const [startedAtMs, mustCheck] = [this.#runtime.monotonicMs(), isSync || this.#mustCheck];
+      const startedAtMs = this.#runtime.monotonicMs();
+      const mustCheck = isSync || this.#mustCheck;
       const ageMs = mustCheck ? undefined : await this.#confirm(startedAtMs);
       if (ageMs === undefined) this.state = await this.#catchUps.catchUp(isSync);
       this.failure = undefined;

@@ -6,6 +6,7 @@ import type { Factory } from "../library/loads/key-load.ts";
 import { timeoutMsOf, unlessAborted } from "../library/options/calls.ts";
 import type { LoadOptions } from "../library/options/load-options.ts";
 import type { QueryBackend, QueryResults } from "../library/query-backend.ts";
+import type { Host } from "../library/requests/host.ts";
 import { tagsMax } from "../storage/extension.ts";
 import { FactoryReads, Seen } from "./factory-reads.ts";
 import type { CatchUpState } from "./follower.ts";
@@ -25,15 +26,22 @@ interface Query {
   readonly backend: QueryBackend<unknown>;
 }
 
+interface ReaderParts {
+  readonly host: Host;
+  readonly freshness: Freshness<CatchUpState | RingcacheError>;
+  readonly warnings: QueryWarnings;
+  readonly stranded: StrandedWriters;
+  /** Set with `tables: "auto"`. Told of each table that may lack triggers, and whether `reads` names it or only a factory's statement. */
+  readonly installer: { requestForFactory(sqlName: string, isInReads: boolean): void } | undefined;
+}
+
 export class QueryReader {
   isUsed = false;
   readonly factories: FactoryReads;
-  /** Called before each factory whose result will be stored. */
-  onLoad: () => void = () => {};
   /** The qualified names of the tables on which results have depended. */
   readonly neededTables = new Set<string>();
-  /** Set with `tables: "auto"`. Called for a table that may lack triggers, and that `reads` names or only a factory's statement. */
-  onUnwatched: ((sqlName: string, isInReads: boolean) => void) | undefined;
+  readonly #host: Host;
+  readonly #installer: ReaderParts["installer"];
   readonly #runtime: Runtime;
   readonly #freshness: Freshness<CatchUpState | RingcacheError>;
   readonly #warnings: QueryWarnings;
@@ -45,12 +53,9 @@ export class QueryReader {
     { readonly sourceId: string; readonly results: QueryResults }
   >();
 
-  constructor(
-    { host }: QueryBackend<unknown>,
-    freshness: Freshness<CatchUpState | RingcacheError>,
-    warnings: QueryWarnings,
-    stranded: StrandedWriters,
-  ) {
+  constructor({ host, freshness, warnings, stranded, installer }: ReaderParts) {
+    this.#host = host;
+    this.#installer = installer;
     this.#stranded = stranded;
     this.#runtime = host.runtime;
     this.#freshness = freshness;
@@ -133,7 +138,7 @@ export class QueryReader {
   ): Promise<unknown> {
     const seen = new Seen();
     this.factories.running.set(context, seen);
-    this.onLoad();
+    for (const engine of this.#host.queryCaches) engine.beforeLoad?.();
     try {
       const value = await query.factory(context);
       const alteration = alterationOf(value, results.serializer);
@@ -161,14 +166,14 @@ export class QueryReader {
     const { reads, unwatched } = this.factories.complete(query.reads, seen, coverage);
     const gap = coverage.gapIn(reads);
     if (gap !== undefined) {
-      this.onUnwatched?.(gap.table, false);
+      this.#installer?.requestForFactory(gap.table, false);
       return gap.error;
     }
     this.#recordNeeds(reads, { coverage });
     const extra = [...seen.nestedTags];
-    for (const sqlName of unwatched) this.onUnwatched?.(sqlName, false);
+    for (const sqlName of unwatched) this.#installer?.requestForFactory(sqlName, false);
     // New triggers invalidate this tag, so the result is loaded again once the table is watched.
-    if (unwatched.length > 0 && this.onUnwatched !== undefined) extra.push(tags.statements);
+    if (unwatched.length > 0 && this.#installer !== undefined) extra.push(tags.statements);
     const isExtended = reads.length + extra.length > query.reads.length;
     const ownCount = isExtended ? ((context as Partial<FactoryCall<unknown>>).tagCount ?? 0) : 0;
     const otherCount = (query.options.tags?.length ?? 0) + ownCount + extra.length;
@@ -184,7 +189,8 @@ export class QueryReader {
     const uncached = this.#resultsOf(why, query);
     if (why.code === "CLOSED") throw why;
     this.#warnings.bypassed(why, subject);
-    if (needsTriggers(why)) for (const read of query.reads) this.onUnwatched?.(read.table, true);
+    if (needsTriggers(why))
+      for (const read of query.reads) this.#installer?.requestForFactory(read.table, true);
     // Callers that share a load get serialized copies, so a value that serialization would alter isn't shared.
     const unaltered: Factory<unknown> = async (context) => {
       const value = await factory(context);

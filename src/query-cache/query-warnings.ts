@@ -43,7 +43,8 @@ export class QueryWarnings {
 
   #warn(fields: { event: "queries-bypassed" | "queries-degraded"; error: string }, message: string): void {
     const { log, runtime } = this.#host.handle;
-    const [nowMs, lastMs] = [runtime.monotonicMs(), this.#loggedAtMs.get(fields.error)];
+    const nowMs = runtime.monotonicMs();
+    const lastMs = this.#loggedAtMs.get(fields.error);
     if (lastMs === undefined ? !this.#makeRoom(nowMs) : nowMs - lastMs < logEveryMs) return;
     this.#loggedAtMs.set(fields.error, nowMs);
     log.warn({ ...fields, database: this.#database }, message);

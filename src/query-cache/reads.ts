@@ -37,7 +37,8 @@ export function readsOf(reads: unknown, tables: TableChoice): Read[] {
       const { columns, sqlName } = isAuto(tables)
         ? watchedTableOf(name)
         : (tables.get(name) ?? throwUnlisted("table", name, "tables", tables));
-      const [table, rows] = [isAuto(tables) ? sqlName : name, reads[name]];
+      const table = isAuto(tables) ? sqlName : name;
+      const rows = reads[name];
       if (rows === true) all.push({ table, column: undefined, value: null });
       else addRows(all, rows, table, columns);
     }

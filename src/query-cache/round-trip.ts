@@ -22,7 +22,8 @@ export function alterationOf(value: unknown, serializer: Serializer<unknown>): s
 
 function differenceOf(value: unknown, copy: unknown, field: string, seen: Set<unknown>): string | undefined {
   if (Object.is(value, copy) || seen.has(value)) return undefined;
-  const [before, after] = [kindOf(value), kindOf(copy)];
+  const before = kindOf(value);
+  const after = kindOf(copy);
   if (before !== after) return `the serializer would change ${field} from ${before} to ${after}`;
   const changed = `the serializer would change ${field}`;
   if (typeof value !== "object" || !hasSamePrototypes(value!, copy!)) return changed;
@@ -67,7 +68,8 @@ function kindOf(value: unknown): string {
 
 /** Compares the prototype chains by name, because each realm has its own built-in prototypes. */
 function hasSamePrototypes(value: object, copy: object): boolean {
-  const [a, b] = [Object.getPrototypeOf(value), Object.getPrototypeOf(copy)];
+  const a = Object.getPrototypeOf(value);
+  const b = Object.getPrototypeOf(copy);
   return a === b || (kindOf(value) === kindOf(copy) && hasSamePrototypes(a, b));
 }
 

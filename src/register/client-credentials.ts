@@ -26,8 +26,10 @@ export class ClientCredentials {
   add(client: ClientSettings, hasLoggedIn: boolean): boolean {
     const { database, user } = this.#target;
     if (!isOfServer(client, this.#target)) return false;
-    if (client.database === database && client.user === user && (hasLoggedIn || !this.#hasLoggedIn))
-      [this.#own, this.#hasLoggedIn] = [client, hasLoggedIn];
+    if (client.database === database && client.user === user && (hasLoggedIn || !this.#hasLoggedIn)) {
+      this.#own = client;
+      this.#hasLoggedIn = hasLoggedIn;
+    }
     const tls = tlsOf(client);
     const isStrongest = isStronger(modeOf(tls), modeOf(this.#strongest));
     if (isStrongest) this.#strongest = tls;
@@ -41,7 +43,8 @@ export class ClientCredentials {
       throw new LoginError(
         "ringcache can't use the client's own stream. Set RINGCACHE_DATABASE_URL to a URL that works without it",
       );
-    const [own, strongest] = [this.#own && tlsOf(this.#own), this.#strongest];
+    const own = this.#own && tlsOf(this.#own);
+    const strongest = this.#strongest;
     if (!isStronger(modeOf(strongest), modeOf(own))) return { password, tls: own };
     // The client certificate must remain that of the URL's role.
     const { cert, key, pfx, passphrase } = (own ?? strongest!).options;

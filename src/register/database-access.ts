@@ -22,9 +22,16 @@ const exclusiveUse = new RegExp(
   "is",
 );
 
-export class DatabaseAccess implements CredentialSource {
+interface AccessOptions {
+  readonly target: PostgresTarget;
+  readonly usesClientCredentials: boolean;
+  readonly seen: SeenClients;
   /** Whether connections are needed even while the application has none. */
-  isNeeded: () => boolean = () => false;
+  isNeeded(): boolean;
+}
+
+export class DatabaseAccess implements CredentialSource {
+  readonly #isNeeded: () => boolean;
   readonly #target: PostgresTarget;
   readonly #seen: SeenClients;
   /** Undefined if the URL is used as written. */
@@ -38,7 +45,8 @@ export class DatabaseAccess implements CredentialSource {
   #revocation = new AbortController();
   #wasAllowed = false;
 
-  constructor(target: PostgresTarget, usesClientCredentials: boolean, seen: SeenClients) {
+  constructor({ target, usesClientCredentials, seen, isNeeded }: AccessOptions) {
+    this.#isNeeded = isNeeded;
     this.#target = target;
     this.#seen = seen;
     this.#credentials = usesClientCredentials ? new ClientCredentials(target) : undefined;
@@ -96,7 +104,7 @@ export class DatabaseAccess implements CredentialSource {
 
   /** Returns whether connections are allowed. */
   #update(): boolean {
-    const isAllowed = this.#exclusive.size === 0 && (this.#open.size > 0 || this.isNeeded());
+    const isAllowed = this.#exclusive.size === 0 && (this.#open.size > 0 || this.#isNeeded());
     if (isAllowed) for (const resolve of this.#waiting.splice(0)) resolve();
     else if (this.#wasAllowed) this.#revoke();
     this.#wasAllowed = isAllowed;

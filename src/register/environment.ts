@@ -1,10 +1,14 @@
 /** Reads the settings from the environment, with the names, syntax and bounds of the command's variables. */
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
-import { withFiles } from "../cli/args/environment.ts";
-import type { OptionName, Values } from "../cli/args/options.ts";
-import { type Environment, readVariable } from "../cli/args/parse.ts";
-import { unquoted } from "../cli/args/variable.ts";
+import { nodeVariables as variables } from "../config/variables/node-variables.ts";
+import {
+  type Environment,
+  readVariable,
+  unquoted,
+  type Variable,
+  withCleanNames,
+} from "../config/variables/variable.ts";
 import { parsePostgresUrl } from "../coordination/postgres/url.ts";
 import type { NodeOptions } from "../library/node/node-options.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
@@ -19,77 +23,76 @@ export interface Settings {
   readonly options: NodeOptions;
 }
 
-type Read = <Name extends OptionName>(name: Name) => Values[Name] | undefined;
-
-/** The library's options that take the value of one of the command's as it is. */
+/** The library's options that take the value of a variable as it is. */
 const plainOptions = {
-  node: "node",
-  role: "role",
-  platform: "platform",
-  partitions: "partitions",
-  backups: "backups",
-  zone: "zone",
-  machine: "machine",
-  advertiseHost: "advertise",
-  peerTls: "peer-tls",
-  secretFile: "secret-file",
-  natsDomain: "nats-domain",
-  natsInboxPrefix: "nats-inbox-prefix",
-  natsTlsFirst: "nats-tls-first",
-  maxMemory: "max-memory",
-  eviction: "eviction",
-  noEvict: "no-evict",
-  membersLost: "members-lost",
-  recoveryWaitMs: "recovery-wait",
-  requestDeadlineMs: "request-deadline",
-  heartbeatMs: "heartbeat",
-  leaseMs: "lease",
-  startTimeoutMs: "start-timeout",
-  drainTimeoutMs: "drain-timeout",
-  readyTimeoutMs: "ready-timeout",
-  slowLogThresholdMs: "slow-log-threshold",
-} as const satisfies Partial<Record<keyof NodeOptions, OptionName>>;
+  node: variables.node,
+  role: variables.role,
+  platform: variables.platform,
+  partitions: variables.partitions,
+  backups: variables.backups,
+  zone: variables.zone,
+  machine: variables.machine,
+  advertiseHost: variables.advertise,
+  peerTls: variables.peerTls,
+  secretFile: variables.secretFile,
+  natsDomain: variables.natsDomain,
+  natsInboxPrefix: variables.natsInboxPrefix,
+  natsTlsFirst: variables.natsTlsFirst,
+  maxMemory: variables.maxMemory,
+  eviction: variables.eviction,
+  noEvict: variables.noEvict,
+  membersLost: variables.membersLost,
+  recoveryWaitMs: variables.recoveryWait,
+  requestDeadlineMs: variables.requestDeadline,
+  heartbeatMs: variables.heartbeat,
+  leaseMs: variables.lease,
+  startTimeoutMs: variables.startTimeout,
+  drainTimeoutMs: variables.drainTimeout,
+  readyTimeoutMs: variables.readyTimeout,
+  slowLogThresholdMs: variables.slowLogThreshold,
+} as const satisfies Partial<Record<keyof NodeOptions, Variable<unknown>>>;
 
 /** Unset variables leave the library's defaults. No error quotes a URL. */
 export function settingsOf(given: Environment): Settings {
-  const env = withFiles(given);
-  const read: Read = (name) => readVariable(name, env);
+  const env = withCleanNames(given);
+  const read = <T>(variable: Variable<T>): T | undefined => readVariable(variable, env);
   const isUrlShared = unquoted(env.RINGCACHE_DATABASE_URL ?? "") === "";
   const url = urlOf(isUrlShared ? "DATABASE_URL" : "RINGCACHE_DATABASE_URL", env);
-  const [coordination, nats, peer, dir] = [
-    read("coordination"),
-    read("nats"),
-    read("peer-port"),
-    read("data"),
-  ];
+  const coordination = read(variables.coordination);
+  const nats = read(variables.nats);
+  const peer = read(variables.peerPort);
+  const dir = read(variables.data);
   if (coordination && nats && coordination !== nats)
     refuse("RINGCACHE_COORDINATION and RINGCACHE_NATS are both set: unset one of them");
   const natsFiles = defined({
-    ...{ creds: read("nats-creds"), nkey: read("nats-nkey") },
-    ...{ ca: read("nats-ca"), cert: read("nats-cert"), key: read("nats-key") },
+    ...{ creds: read(variables.natsCreds), nkey: read(variables.natsNkey) },
+    ...{ ca: read(variables.natsCa), cert: read(variables.natsCert), key: read(variables.natsKey) },
   });
   const options = defined({
-    ...Object.fromEntries(Object.entries(plainOptions).map(([option, name]) => [option, read(name)])),
+    ...Object.fromEntries(
+      Object.entries(plainOptions).map(([option, variable]) => [option, read<unknown>(variable)]),
+    ),
     ...(nats ? { nats } : { coordination: coordination ?? url }),
     ...(Object.keys(natsFiles).length > 0 && { natsFiles }),
-    ...(read("peer-tls") === "certificate" && {
-      tlsFiles: { cert: read("tls-cert"), key: read("tls-key"), ca: read("tls-ca") },
+    ...(read(variables.peerTls) === "certificate" && {
+      tlsFiles: { cert: read(variables.tlsCert), key: read(variables.tlsKey), ca: read(variables.tlsCa) },
     }),
     ...{ peerHost: peer?.host || undefined, peerPort: peer?.port },
     // The command reads `auto` as 0.
-    maxBuffers: read("max-buffers") || undefined,
+    maxBuffers: read(variables.maxBuffers) || undefined,
     data:
       dir &&
       defined({
         dir,
-        fsync: read("fsync"),
-        atticMax: read("attic-max") || undefined,
-        atticFull: read("attic-full"),
+        fsync: read(variables.fsync),
+        atticMax: read(variables.atticMax) || undefined,
+        atticFull: read(variables.atticFull),
       }),
-    log: logOf(read("log-level")),
+    log: logOf(read(variables.logLevel)),
   });
   // A job may inherit these from a running server.
-  if (read("role") === "client") for (const name of ["node", "data"]) Reflect.deleteProperty(options, name);
+  if (read(variables.role) === "client")
+    for (const name of ["node", "data"]) Reflect.deleteProperty(options, name);
   const except = (env.RINGCACHE_EXCEPT?.match(/(?:"[^"]*"|[^,])+/g) ?? []).map((name) => name.trim());
   return {
     url,
@@ -114,7 +117,7 @@ function urlOf(name: string, env: Environment): string {
 }
 
 /** Writes the command's JSON lines, but to stderr, because stdout belongs to the application. */
-function logOf(threshold: Values["log-level"] | undefined): Log | undefined {
+function logOf(threshold: string | undefined): Log | undefined {
   if (threshold === undefined) return undefined;
   const levels = ["debug", "info", "warn", "error", "silent"];
   const plain = (_: string, value: unknown): unknown => (value instanceof Error ? value.stack : value);

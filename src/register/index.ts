@@ -9,11 +9,11 @@ import { onFirstServer } from "../library/lifecycle/first-server.ts";
 import type { SharedCache } from "../library/shared-cache.ts";
 import { PgCopies } from "./pg-copies.ts";
 import { SeenClients } from "./seen-clients.ts";
-import type { Setup } from "./setup.ts";
+import type { openSetup, Setup } from "./setup.ts";
 import { warn } from "./warn.ts";
 
 /** This module ships only as CommonJS, whose `require` is lazy and synchronous, and which bundlers follow. */
-declare const require: (path: "./setup.cjs") => { Setup: typeof Setup };
+declare const require: (path: "./setup.cjs") => { openSetup: typeof openSetup };
 
 interface Registration {
   readonly cache: SharedCache;
@@ -31,7 +31,7 @@ function register(): Registration {
   let isServer = false;
   const load = (): Setup => {
     if (setup !== undefined) return setup;
-    setup = new (require("./setup.cjs").Setup)((pg) => copies.add(pg), seen);
+    setup = require("./setup.cjs").openSetup(copies, seen);
     if (isServer) setup.serve();
     return setup;
   };
@@ -53,9 +53,13 @@ function register(): Registration {
     });
   };
   subscribe(requestChannel, onFirstRequest);
+  const use = (): Setup => {
+    load().use();
+    return load();
+  };
   // `attach` only names a copy of `pg`.
-  const queries = lazy((name) => (name === "attach" ? load() : load().use()).queries);
-  return { cache: lazy(() => load().use().cache), queries };
+  const queries = lazy((name) => (name === "attach" ? load() : use()).queries);
+  return { cache: lazy(() => use().cache), queries };
 }
 
 /** Stands for an object that is created when one of its members is first read. */

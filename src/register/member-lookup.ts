@@ -68,7 +68,8 @@ function isRunning(pid: number): boolean {
 
 /** Unlike the store's own client, this creates no table, and its connection doesn't keep the process alive. */
 function tableReaderOf(target: PostgresTarget, clusterName: string): ReadRecords {
-  const [database, table] = [new Database(target, runtime, timeoutMs), tableIn(target.schema)];
+  const database = new Database(target, runtime, timeoutMs);
+  const table = tableIn(target.schema);
   let hasTable = false;
   return async () => {
     hasTable ||= (await database.query(`SELECT to_regclass(${literal(table)}) AS name`))!.name !== null;

@@ -56,7 +56,8 @@ export class PgCopies {
     this.#prototypes.add(prototype);
     this.isAnyLoaded = true;
     const { _pulseQueryQueue: pulse, _connect: connect, end } = prototype;
-    const [gate, seen] = [this.#gate, this.#seen];
+    const gate = this.#gate;
+    const seen = this.#seen;
     // OpenTelemetry wraps `query` twice while `pg` loads, and would duplicate its spans if this wrapper were in between.
     void Promise.resolve().then(() => {
       const { query } = prototype;

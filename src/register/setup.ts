@@ -1,5 +1,4 @@
 /** The cache and the query cache of `ringcache/postgres/register`, which are created when the process first uses one, or `pg`. */
-import { type QueryCache, queryCache } from "../adapters/postgres.ts";
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { parsePostgresUrl } from "../coordination/postgres/url.ts";
@@ -7,19 +6,19 @@ import { notJoinedError } from "../library/node/joining.ts";
 import { openProvisional } from "../library/node-registry.ts";
 import type { SharedCache } from "../library/shared-cache.ts";
 import type { SharedNode } from "../library/shared-node.ts";
-import {
-  earlyDeadlines,
-  hasLoggedIn,
-  hasPipelinedQueries,
-  type PgClient,
-} from "../query-cache/attach/driver.ts";
-import { credentialsOption, hookMethod } from "../query-cache/engine/query-engine.ts";
+import { hasLoggedIn, type PgClient } from "../query-cache/attach/driver.ts";
+import { type DatabaseTarget, unknownTarget } from "../query-cache/database.ts";
+import { backendOf, EngineUser } from "../query-cache/engine/engine-user.ts";
+import { defaultLimits } from "../query-cache/engine/parts.ts";
+import { type Attacher, QueryCache } from "../query-cache/engine/query-cache.ts";
+import { tableChoiceOf } from "../query-cache/tables.ts";
 import { Embedded, memberOptionsOf } from "../ring/member-options.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { DatabaseAccess } from "./database-access.ts";
 import { settingsOf } from "./environment.ts";
+import { HeldClients } from "./held-clients.ts";
 import { memberLookupOf } from "./member-lookup.ts";
-import type { Gate } from "./pg-copies.ts";
+import type { Gate, PgCopies } from "./pg-copies.ts";
 import type { SeenClients } from "./seen-clients.ts";
 import { warn } from "./warn.ts";
 
@@ -28,121 +27,135 @@ const clientAfterMs = 1_000;
 /** After this long, it is no short command. */
 const memberAfterMs = 10_000;
 
-interface Parts {
+export interface Setup extends Gate {
   readonly cache: SharedCache;
   readonly queries: QueryCache;
-  /** These two are undefined if the settings are invalid. */
-  readonly node?: SharedNode;
-  readonly access?: DatabaseAccess;
+  /** Whether the process has used the objects or a client of the database, or has been told why it can't. */
+  readonly isInUse: boolean;
+  /** The application is about to use the cache or the query cache. */
+  use(): void;
+  /** An HTTP server of the process listens. */
+  serve(): void;
 }
 
-export class Setup implements Gate {
+/** Never throws. */
+export function openSetup(copies: Pick<PgCopies, "add">, seen: SeenClients): Setup {
+  // `attach` only names a copy of `pg`, which gets its hooks when one of its clients is used.
+  const attacher: Attacher = {
+    async attach(given) {
+      const pg = Object(Object(given).default ?? given);
+      if (typeof pg.Client !== "function")
+        throw new RingcacheError("OPTION_INVALID", 'attach needs the module pg, as in import pg from "pg"');
+      copies.add(pg);
+    },
+  };
+  try {
+    return new ConfiguredSetup(attacher, seen);
+  } catch (error) {
+    warn(messageOf(error));
+    return unconfiguredSetup(attacher, notJoinedError(error));
+  }
+}
+
+/** The settings are invalid. The objects behave as in an outage, so that an application that imports them still starts. */
+function unconfiguredSetup(attacher: Attacher, error: RingcacheError): Setup {
+  const { cache, node } = openProvisional({ coordination: new Embedded(), log: silentLog }, () => ({
+    hasMembers: async () => false,
+    credentials: undefined,
+  }));
+  node.refuse(error);
+  const queries = new QueryCache(engineUserOf(cache, unknownTarget(error), []), attacher);
+  const gate: Gate = { announce() {}, holds: () => false, end() {} };
+  return { ...gate, cache: cache as SharedCache, queries, isInUse: true, use() {}, serve() {} };
+}
+
+function engineUserOf(cache: unknown, target: DatabaseTarget, except: readonly string[]): EngineUser {
+  return new EngineUser(backendOf(cache), {
+    target,
+    tables: tableChoiceOf("auto", except),
+    ...defaultLimits,
+  });
+}
+
+/** Starts the node once the process has shown that it is worth joining the cluster. */
+class ConfiguredSetup implements Setup {
   readonly cache: SharedCache;
   readonly queries: QueryCache;
-  readonly #node: SharedNode | undefined;
-  readonly #access: DatabaseAccess | undefined;
-  /** For each copy of `pg`, the clients that wait for its hooks, and then whether it has them. */
-  readonly #copies = new Map<unknown, Set<PgClient> | boolean>();
-  /** Clients that can't wait any longer. */
-  readonly #overdue = new WeakSet<PgClient>();
+  readonly #node: SharedNode;
+  readonly #access: DatabaseAccess;
+  readonly #engineUser: EngineUser;
+  /** By copy of `pg`. */
+  readonly #copies = new Map<unknown, HeldClients>();
   #firstUseAtMs: number | undefined;
   #hasLookedUp = false;
   #isServer = false;
   #areObjectsUsed = false;
 
-  /** Never throws. `watch` makes the clients of a copy of `pg` call {@link holds}. */
-  constructor(watch: (pg: { readonly Client: unknown }) => void, seen: SeenClients) {
-    ({ cache: this.cache, queries: this.queries, node: this.#node, access: this.#access } = open(seen));
-    if (this.#access) this.#access.isNeeded = () => this.#areObjectsUsed || this.#node!.hasStarted;
-    this.queries.attach = async (given) => {
-      const pg = Object(Object(given).default ?? given);
-      if (typeof pg.Client === "function") watch(pg);
-      else
-        throw new RingcacheError("OPTION_INVALID", 'attach needs the module pg, as in import pg from "pg"');
-    };
+  /** Throws for invalid settings, and then leaves nothing open. */
+  constructor(attacher: Attacher, seen: SeenClients) {
+    const { url, isUrlShared, isStoreShared, except, options } = settingsOf(process.env);
+    const target = parsePostgresUrl(url, process.env);
+    const isNeeded = (): boolean => this.#areObjectsUsed || this.#node.hasStarted;
+    this.#access = new DatabaseAccess({ target, usesClientCredentials: isUrlShared, seen, isNeeded });
+    const credentials = isStoreShared ? this.#access : undefined;
+    const { cache, node } = openProvisional(
+      memberOptionsOf(options, Object.keys(options), "register"),
+      (checked) => ({ hasMembers: memberLookupOf(checked, credentials), credentials }),
+    );
+    this.cache = cache as SharedCache;
+    this.#node = node;
+    try {
+      this.#engineUser = engineUserOf(cache, { ...target, credentials: this.#access }, except);
+    } catch (error) {
+      void cache.close();
+      throw error;
+    }
+    this.queries = new QueryCache(this.#engineUser, attacher);
   }
 
-  /** Whether the process has used the objects or a client of the database, or has been told why it can't. */
   get isInUse(): boolean {
-    return this.#areObjectsUsed || this.#copies.size > 0 || this.#node === undefined;
+    return this.#areObjectsUsed || this.#copies.size > 0;
   }
 
-  /** The application is about to use the cache or the query cache. */
-  use(): this {
-    if (this.#isServer && !this.#areObjectsUsed) this.#node?.start();
+  use(): void {
+    if (this.#isServer && !this.#areObjectsUsed) this.#node.start();
     this.#areObjectsUsed = true;
-    return this;
   }
 
-  /** An HTTP server of the process listens. */
   serve(): void {
     this.#isServer = true;
-    if (this.#areObjectsUsed || this.#firstUseAtMs !== undefined) this.#node?.start();
+    if (this.#areObjectsUsed || this.#firstUseAtMs !== undefined) this.#node.start();
   }
 
   announce(client: PgClient, pg: unknown, config: unknown): void {
     const { text = config, query_timeout: ownTimeoutMs } = Object(config);
-    this.#access?.recordStatement(client, text);
+    this.#access.recordStatement(client, text);
     const copy = this.#copyOf(client, pg);
-    if (copy === true) this.#recordUse(client);
-    if (typeof copy === "boolean") return;
-    const timeoutMs = this.#limitHold(client, copy, ownTimeoutMs);
-    const deadlineMs = systemRuntime.monotonicMs() + timeoutMs;
-    earlyDeadlines.set(client, Math.min(deadlineMs, earlyDeadlines.get(client) ?? Infinity));
+    if (copy?.state === "hooked") this.#recordUse(client);
+    copy?.announce(client, ownTimeoutMs);
   }
 
-  /** Clients wait while the hooks of their `pg` are being installed. That needs no network. */
   holds(client: PgClient, pg: unknown): boolean {
     const copy = this.#copyOf(client, pg);
-    if (copy === true && this.#firstUseAtMs === undefined) this.#recordUse(client);
-    if (typeof copy === "boolean" || this.#overdue.has(client) || hasPipelinedQueries(client)) return false;
-    // A query is not announced if it is made synchronously after `pg` has loaded.
-    if (!earlyDeadlines.has(client)) this.#limitHold(client, copy, undefined);
-    copy.add(client);
-    return true;
+    if (copy?.state === "hooked" && this.#firstUseAtMs === undefined) this.#recordUse(client);
+    return copy?.holds(client) ?? false;
   }
 
   end(client: PgClient): void {
-    this.#access?.recordEnd(client);
+    this.#access.recordEnd(client);
   }
 
-  #copyOf(client: PgClient, pg: unknown): Set<PgClient> | boolean {
-    if (this.#node?.isClosing !== false) return false;
-    return this.#access!.recordUse(client) && (this.#copies.get(pg) ?? this.#hook(pg));
-  }
-
-  /** Releases the client after half of a query's timeout, and returns that timeout. */
-  #limitHold(client: PgClient, held: Set<PgClient>, ownTimeoutMs: unknown): number {
-    const timeoutMs = Number(ownTimeoutMs || client.connectionParameters.query_timeout) || Infinity;
-    if (timeoutMs < Infinity)
-      systemRuntime.after(timeoutMs / 2, () => {
-        this.#overdue.add(client);
-        if (held.delete(client)) client._pulseQueryQueue();
-      });
-    return timeoutMs;
-  }
-
-  #hook(pg: unknown): Set<PgClient> {
-    const held = new Set<PgClient>();
-    const release = (isHooked: boolean): void => {
-      this.#copies.set(pg, isHooked);
-      for (const client of held) client._pulseQueryQueue();
-      held.clear();
-    };
-    this.#copies.set(pg, held);
-    (this.queries as unknown as { [hookMethod](pg: unknown): Promise<void> })[hookMethod](pg).then(
-      () => release(true),
-      (error) => {
-        if (error?.code !== "CLOSED") warn(messageOf(error));
-        release(false);
-      },
-    );
-    return held;
+  /** Undefined for a client of another database, and once the cache is closing. */
+  #copyOf(client: PgClient, pg: unknown): HeldClients | undefined {
+    if (this.#node.isClosing || !this.#access.recordUse(client)) return undefined;
+    if (!this.#copies.has(pg)) this.#copies.set(pg, new HeldClients(pg, this.#engineUser));
+    return this.#copies.get(pg);
   }
 
   #recordUse(client: PgClient): void {
     if (!hasLoggedIn(client)) return;
-    const [node, nowMs] = [this.#node!, systemRuntime.monotonicMs()];
+    const node = this.#node;
+    const nowMs = systemRuntime.monotonicMs();
     this.#firstUseAtMs ??= nowMs;
     const ageMs = nowMs - this.#firstUseAtMs;
     if (this.#isServer || !node.isProvisional || ageMs >= memberAfterMs) node.start();
@@ -151,43 +164,4 @@ export class Setup implements Gate {
       void node.startUnlessAlone();
     }
   }
-}
-
-function open(seen: SeenClients): Parts {
-  try {
-    const { url, isUrlShared, isStoreShared, except, options } = settingsOf(process.env);
-    const access = new DatabaseAccess(parsePostgresUrl(url, process.env), isUrlShared, seen);
-    const credentials = isStoreShared ? access : undefined;
-    const { cache, node } = openProvisional(
-      memberOptionsOf(options, Object.keys(options), "register"),
-      (checked) => ({ hasMembers: memberLookupOf(checked, credentials), credentials }),
-    );
-    try {
-      const queryOptions = { url, tables: "auto", except, [credentialsOption]: access } as const;
-      return { cache: cache as SharedCache, queries: queryCache(cache, queryOptions), node, access };
-    } catch (error) {
-      void cache.close();
-      throw error;
-    }
-  } catch (error) {
-    warn(messageOf(error));
-    return openUnavailable(error);
-  }
-}
-
-/** Behaves as in an outage, so that an application that imports the objects still starts. It connects to nothing. */
-function openUnavailable(cause: unknown): Parts {
-  const error = notJoinedError(cause);
-  const { cache, node } = openProvisional({ coordination: new Embedded(), log: silentLog }, () => ({
-    hasMembers: async () => false,
-    credentials: undefined,
-  }));
-  node.refuse(error);
-  // No server has its socket in this folder.
-  const queries = queryCache(cache, { url: "postgres://none@%2Fdev%2Fnull", tables: "auto" });
-  const fail = (): Promise<never> => Promise.reject(error);
-  return {
-    cache: cache as SharedCache,
-    queries: Object.assign(queries, { sync: fail, install: fail, uninstall: fail }),
-  };
 }

@@ -6,7 +6,14 @@ import { RingcacheError } from "../base/errors.ts";
 import { rewordFor } from "../base/option-names.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { bounds } from "../config/bounds.ts";
-import { defaultNodeConfig, evictionPolicies, type NodeConfig, roles } from "../config/config.ts";
+import {
+  defaultNodeConfig,
+  evictionPolicies,
+  type NodeConfig,
+  type PeerTls,
+  peerTlsModes,
+  roles,
+} from "../config/config.ts";
 import {
   canHoldOptions,
   described,
@@ -22,7 +29,6 @@ import { MemoryStore } from "../coordination/memory.ts";
 import { type NatsFiles, natsFileNames } from "../coordination/nats/files.ts";
 import { parseBoolean, parseChoice } from "../input/choice.ts";
 import type { CertificateFiles } from "../net/tls/certificates.ts";
-import { type PeerTls, peerTlsModes } from "../peers/links.ts";
 import { defaultLog } from "../telemetry/default-log.ts";
 import { guarded, type Log, reworded, silentLog } from "../telemetry/log.ts";
 import { generateNodeId } from "./node-id.ts";

@@ -1,6 +1,7 @@
 /** Opens the coordination store that the options name. */
 import type { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
+import type { PeerTls } from "../config/config.ts";
 import type { StoreAddress } from "../coordination/address.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import { FolderCoordination } from "../coordination/folder/folder.ts";
@@ -9,7 +10,6 @@ import { parseNatsUrls } from "../coordination/nats/url.ts";
 import type { CredentialSource } from "../coordination/postgres/credentials.ts";
 import { parsePostgresUrl } from "../coordination/postgres/url.ts";
 import { isExposed } from "../net/addresses.ts";
-import type { PeerTls } from "../peers/links.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { Hosts } from "./advertise.ts";
 import type { Startup } from "./startup.ts";

@@ -6,7 +6,8 @@ import { chapterOf, declarationOf } from "./api-page.ts";
 /** For each entry point, the declarations that applications use, by module. `new` selects only a class's constructor. */
 export const entryPoints: Readonly<Record<string, Record<string, string[]>>> = {
   postgres: {
-    "adapters/postgres": ["queryCache", "QueryCacheOptions", "QueryCache", "QueryOptions"],
+    "adapters/postgres": ["queryCache", "QueryCacheOptions"],
+    "query-cache/engine/query-cache": ["QueryCache", "QueryOptions"],
     "telemetry/metrics/query-metrics": ["QueryCacheStatus"],
     "telemetry/metrics/statement-status": ["StatementStatus"],
   },

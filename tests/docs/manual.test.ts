@@ -40,9 +40,11 @@ test("every command in the manual that starts a server says start, and names its
 });
 
 test("the troubleshooting page has a heading for each warning code, and for no other", () => {
-  // In the command's source and in `register/environment.ts`, such names are environment variables.
+  // In the command's source, `config/variables/` and `register/environment.ts`, such names are environment variables.
   const codes = readdirSync(join(root, "src"), { recursive: true, encoding: "utf8" })
-    .filter((path) => /(?<!\.test)\.ts$/.test(path) && !/^(cli|register.environment)/.test(path))
+    .filter(
+      (path) => /(?<!\.test)\.ts$/.test(path) && !/^(cli|config.variables|register.environment)/.test(path),
+    )
     .flatMap((path) => textOf(`src/${path}`).match(/(?<=")RINGCACHE_[A-Z_]+(?=")/g) ?? []);
   expect(textOf("docs/troubleshooting.md").match(/(?<=^### )RINGCACHE_\w+$/gm)).toEqual(
     [...new Set(codes)].sort(),

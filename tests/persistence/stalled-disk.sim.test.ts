@@ -1,6 +1,6 @@
 /** Disks that stop completing syncs without reporting an error. */
 import { expect, test } from "vitest";
-import type { Fsync } from "../../src/disk/journal-sync.ts";
+import type { Fsync } from "../../src/config/config.ts";
 import { Cluster } from "../simulation/cluster.ts";
 import { calmDisk } from "../simulation/fakes/sim-disk.ts";
 import { Simulation } from "../simulation/fakes/sim-runtime.ts";

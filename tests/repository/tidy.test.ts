@@ -54,8 +54,9 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
  * `.` stands for the folder's own files.
  */
 const layers: Readonly<Record<string, string>> = {
-  src: "register .|cli|adapters query-cache http|dashboard|library redis users node reports engine ring peers|coordination|disk|storage net|process config input telemetry base",
+  src: "register|cli .|adapters query-cache http|dashboard|library redis users node reports engine ring peers|coordination|disk|storage net|process config input telemetry base",
   "src/adapters": ". next|rate-limit|session shared",
+  "src/config": "variables .",
   "src/query-cache": "engine attach install statistics analysis .",
   "src/node":
     ". measurements persistence backup transactions routing replica-reads partition-host memory watches replication partition near protocol",
@@ -230,7 +231,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   // These run before the node serves requests, so a failure only aborts startup.
   const atTheStart = [
     "src/cli/args/environment.ts",
-    "src/cli/args/variable.ts",
+    "src/config/variables/variable.ts",
     "src/cli/main.ts",
     "src/cli/node/heap.ts",
     "src/cli/run.ts",

@@ -5,6 +5,7 @@
 
 import { RingcacheError } from "../../src/base/errors.ts";
 import { sleep } from "../../src/base/runtime.ts";
+import type { Fsync } from "../../src/config/config.ts";
 import {
   defaultNodeConfig,
   type EvictionPolicy,
@@ -12,7 +13,6 @@ import {
   type Role,
 } from "../../src/config/config.ts";
 import type { About, NearConsistency } from "../../src/config/release.ts";
-import type { Fsync } from "../../src/disk/journal-sync.ts";
 import { fragmentation } from "../../src/engine/keyspace/fragments.ts";
 import { Cache } from "../../src/library/cache.ts";
 import { Codec } from "../../src/library/encoding/codec.ts";

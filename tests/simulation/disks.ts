@@ -1,6 +1,6 @@
 /** The disks of a cluster's hosts: each outlives the processes that use it. */
 
-import type { Fsync } from "../../src/disk/journal-sync.ts";
+import type { Fsync } from "../../src/config/config.ts";
 import type { DataOptions } from "../../src/node/persistence/persistence.ts";
 import { calmDisk, SimDisk } from "./fakes/sim-disk.ts";
 import type { SimNode, Simulation } from "./fakes/sim-runtime.ts";

@@ -4,8 +4,8 @@
  */
 import { readFileSync, statSync } from "node:fs";
 import { parseEnv } from "node:util";
+import type { Environment } from "../../config/variables/variable.ts";
 import { toUtf8 } from "../../input/text-file.ts";
-import type { Environment } from "./parse.ts";
 
 /** The variables that ringcache reads. */
 const ownName = /^(RINGCACHE_\w+|PG[A-Z_]+)$/i;

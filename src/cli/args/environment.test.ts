@@ -2,9 +2,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
+import type { Environment } from "../../config/variables/variable.ts";
 import { withFiles } from "./environment.ts";
 import { inputWarnings } from "./input-warnings.ts";
-import { type Environment, parse } from "./parse.ts";
+import { parse } from "./parse.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "ringcache-environment-"));
 const secret = join(folder, "secret");

@@ -1,11 +1,10 @@
 /** Input that is valid, but probably doesn't do what its author intended. */
 import { isIP } from "node:net";
 import { nearest } from "../../config/options.ts";
+import type { Environment } from "../../config/variables/variable.ts";
+import { unquoted, withCleanNames } from "../../config/variables/variable.ts";
 import { formatAddress } from "../../net/addresses.ts";
-import { withCleanNames } from "./environment.ts";
 import { options, type Values } from "./options.ts";
-import type { Environment } from "./parse.ts";
-import { unquoted } from "./variable.ts";
 
 const prefix = "RINGCACHE_";
 const variables = Object.values(options)

@@ -1,6 +1,12 @@
 /** Parses the command line and the environment into validated option values. */
 import * as v from "valibot";
 import { nearest } from "../../config/options.ts";
+import {
+  cleanVariable,
+  type Environment,
+  invalidValueMessage,
+  shown,
+} from "../../config/variables/variable.ts";
 import { type Access, accessOf, unusedOptions } from "./access.ts";
 import { CommandError } from "./command-error.ts";
 import {
@@ -12,7 +18,6 @@ import {
   options,
   type Values,
 } from "./options.ts";
-import { cleanVariable } from "./variable.ts";
 
 export interface CommandLine {
   readonly command: CommandName;
@@ -30,8 +35,6 @@ export type Request =
   | ({ readonly kind: "run" } & CommandLine)
   | { readonly kind: "help"; readonly command: CommandName | undefined }
   | { readonly kind: "version" };
-
-export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** `env` comes from {@link withFiles}. Throws a {@link CommandError} with a one-sentence message. */
 export function parse(args: readonly string[], env: Environment): Request {
@@ -264,15 +267,6 @@ function variableOf(name: OptionName, env: Environment): string | undefined {
   return option.env === undefined ? undefined : cleanVariable(env[option.env], option.kind) || undefined;
 }
 
-/** The value of an option's variable alone, if that is set. Throws a {@link CommandError}. */
-export function readVariable<Name extends OptionName>(
-  name: Name,
-  env: Environment,
-): Values[Name] | undefined {
-  const text = variableOf(name, env);
-  return text === undefined ? undefined : (readOption(name, "start", undefined, text) as Values[Name]);
-}
-
 function readOption(
   name: OptionName,
   command: CommandName,
@@ -283,18 +277,6 @@ function readOption(
   const text = fromFlag ?? fromEnv ?? option.defaultIn?.[command] ?? option.default;
   const result = v.safeParse(option.kind.schema, text);
   if (result.success) return result.output;
-  const source = fromFlag === undefined ? option.env : `--${name}`;
-  throw new CommandError(
-    `${source} must be ${option.kind.bound}${shown(text, !isSecret(name), ", not ")}.`,
-    option.refusedWith ?? 2,
-  );
-}
-
-/**
- * Returns `before` followed by the quoted input, or "" if the input may be secret. Text with an @ may be a
- * misplaced URL with credentials.
- */
-function shown(text: string, mayShow: boolean, before = ""): string {
-  if (!mayShow || text.includes("@")) return "";
-  return before + JSON.stringify(text.length > 80 ? `${text.slice(0, 80)}…` : text);
+  const source = fromFlag === undefined ? option.env! : `--${name}`;
+  throw new CommandError(invalidValueMessage(source, option.kind, text), option.refusedWith ?? 2);
 }

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
+import type { Environment } from "../../config/variables/variable.ts";
 import { withFiles } from "./environment.ts";
 import { commands, options } from "./options.ts";
-import { type CommandLine, type Environment, parse } from "./parse.ts";
+import { type CommandLine, parse } from "./parse.ts";
 import { checkFlags } from "./unused-flags.ts";
 
 const lineOf = (text: string, env: Environment = {}): CommandLine =>

@@ -3,9 +3,9 @@ import { request as httpRequest, type IncomingHttpHeaders, type IncomingMessage 
 import { request as httpsRequest } from "node:https";
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { redactedUrl } from "../../config/variables/kinds.ts";
 import { CommandError } from "../args/command-error.ts";
 import { options, type Values } from "../args/options.ts";
-import { redactedUrl } from "../args/values.ts";
 import { printable } from "../terminal/printable.ts";
 import type { Terminal } from "../terminal/terminal.ts";
 import { readClientTls } from "./tls.ts";

@@ -1,9 +1,10 @@
 /** Fetches cluster reports, failing over from the node at --url to the other members that it has listed. */
+
+import { redactedUrl } from "../../config/variables/kinds.ts";
 import { mergeWarnings } from "../../reports/cluster-warnings.ts";
 import type { NamespaceReport } from "../../reports/namespace-report.ts";
 import type { Samples, StatusReport } from "../../reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
-import { redactedUrl } from "../args/values.ts";
 import type { StatusSnapshot } from "../terminal/status-view.ts";
 import { type RequestContext, requestJson, UnreachableError } from "./client.ts";
 

@@ -3,8 +3,8 @@
  * member responds.
  */
 import { keepAlive, sleep } from "../../base/runtime.ts";
+import { redactedUrl } from "../../config/variables/kinds.ts";
 import { CommandError } from "../args/command-error.ts";
-import { redactedUrl } from "../args/values.ts";
 import type { ClientContext } from "../client/client.ts";
 import type { Members } from "../client/members.ts";
 import { viewOfNode } from "../terminal/node-view.ts";

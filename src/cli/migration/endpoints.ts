@@ -1,7 +1,8 @@
 /** Turns the command line into the addresses and credentials of both sides. */
+
+import { redactedUrl } from "../../config/variables/kinds.ts";
 import type { StatusReport } from "../../reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
-import { redactedUrl } from "../args/values.ts";
 import type { ClientContext } from "../client/client.ts";
 import { readClientTls } from "../client/tls.ts";
 import type { Endpoint } from "./connection.ts";

@@ -42,7 +42,7 @@ export interface PostgresTarget {
   readonly credentials?: CredentialSource | undefined;
 }
 
-const defaultSchema = "ringcache";
+export const defaultSchema = "ringcache";
 const defaultConnectTimeoutSeconds = 5;
 /** An `@` in the value of these parameters doesn't end the credentials. */
 const freeTextParameters =

@@ -7,6 +7,8 @@ import {
   type AtticPolicy,
   atticPolicies,
   type EvictionPolicy,
+  type Fsync,
+  fsyncPolicies,
   type MembersLostPolicy,
   membersLostPolicies,
   type NodeConfig,
@@ -14,7 +16,6 @@ import {
 } from "../../config/config.ts";
 import { described, requireBoolean, requireChoice, requireOptions } from "../../config/options.ts";
 import { type NearConsistency, nearConsistencies } from "../../config/release.ts";
-import { type Fsync, fsyncPolicies } from "../../disk/journal-sync.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { parseSizeBytes } from "../../input/size.ts";

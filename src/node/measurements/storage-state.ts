@@ -1,6 +1,5 @@
 /** What the Redis commands INFO, CONFIG GET and MEMORY report about a node's storage. */
-import type { EvictionPolicy } from "../../config/config.ts";
-import type { Fsync } from "../../disk/journal-sync.ts";
+import type { EvictionPolicy, Fsync } from "../../config/config.ts";
 import { type DatabaseSize, databaseCount } from "../../storage/databases.ts";
 import type { DiskReading } from "../../telemetry/metrics/snapshot.ts";
 import type { CountedParts } from "./snapshot.ts";

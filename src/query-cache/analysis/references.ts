@@ -141,7 +141,8 @@ export class References {
     if ("A_Indirection" in val! && "A_Star" in val.A_Indirection.indirection!.at(-1)!)
       return [{ name: undefined, sources, isPlain: false }];
     if (!("ColumnRef" in val!)) return [{ name, sources, isPlain: false }];
-    const [own, found] = [baseNameOf(val.ColumnRef.fields), fieldsOf(val.ColumnRef, scope)];
+    const own = baseNameOf(val.ColumnRef.fields);
+    const found = fieldsOf(val.ColumnRef, scope);
     return own === ""
       ? found
       : [{ name: name ?? own, sources, isPlain: found.length === 1 && found[0]!.isPlain }];
@@ -228,7 +229,8 @@ export class References {
     const add = (side: Sql.Node, otherSide: Sql.Node): void => {
       const found = columnOf(side, scope);
       if (found === undefined || !filtered.some(({ reference }) => reference === found.reference)) return;
-      const [column, other] = [watchedColumnOf(side, scope), watchedColumnOf(otherSide, scope)];
+      const column = watchedColumnOf(side, scope);
+      const other = watchedColumnOf(otherSide, scope);
       const operands = operandsOf(kind, otherSide);
       if (column === undefined) {
         if (operands !== undefined) found.reference.unwatched.add(found.catalog);

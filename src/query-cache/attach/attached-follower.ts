@@ -5,7 +5,14 @@ import { sqlStateOf } from "../../coordination/postgres/errors.ts";
 import { Definitions } from "../analysis/definitions.ts";
 import { definitionsSql, extensionSettingsSql, versionSql } from "../analysis/definitions-sql.ts";
 import type { Database } from "../database.ts";
-import { type CatchUpState, Follower, type FollowerParts, type Position, upgradeError } from "../follower.ts";
+import {
+  type CatchUpState,
+  Follower,
+  type FollowerParts,
+  type OnReading,
+  type Position,
+  upgradeError,
+} from "../follower.ts";
 import { mayHaveLegacyProcesses } from "../legacy.ts";
 import { refusalError } from "../refusals.ts";
 
@@ -26,8 +33,8 @@ export class AttachedFollower extends Follower {
   #firstLoad: Promise<Definitions | undefined> | undefined;
   #extensionSettings: { readonly version: string; readonly names: readonly string[] } | undefined;
 
-  constructor(parts: CatalogParts, position: Position) {
-    super(parts, position);
+  constructor(parts: CatalogParts, position: Position, onReading: OnReading) {
+    super(parts, position, onReading);
     this.#parts = parts;
   }
 

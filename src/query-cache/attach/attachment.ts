@@ -6,167 +6,64 @@ import { versionSql } from "../analysis/definitions-sql.ts";
 import { type Assessment, atLeast, Effect } from "../analysis/effect.ts";
 import { loadParser, type Parse } from "../analysis/parser.ts";
 import type { Syntax } from "../analysis/syntax.ts";
-import type { Follower } from "../follower.ts";
-import { type Changed, Freshness } from "../freshness.ts";
-import type { AutoInstaller } from "../install/auto-installer.ts";
 import { mayHaveLegacyProcesses } from "../legacy.ts";
-import type { QueryReader } from "../query-reader.ts";
-import { needsTriggers, type Refusal } from "../refusals.ts";
-import { SignalWatcher } from "../signals.ts";
-import { type Advisor, Savings, type TableFigures } from "../statistics/savings.ts";
-import type { StrandedWriters } from "../stranded-writers.ts";
-import { AttachedFollower, type AttachedState, type CatalogParts } from "./attached-follower.ts";
-import { Budget } from "./budget.ts";
-import { ClientSession, type SessionParts } from "./client-session.ts";
+import { needsTriggers } from "../refusals.ts";
+import type { Advisor } from "../statistics/savings.ts";
+import { ClientSession } from "./client-session.ts";
 import { type Driver, driverOf, type PgClient } from "./driver.ts";
 import { type Call, installHooks, type Submitted } from "./hooks.ts";
-import { IoTurn } from "./io-turn.ts";
-import { LocalResults } from "./local-results.ts";
-import { LogChecks } from "./log-checks.ts";
 import { parametersOf } from "./parameters.ts";
-import { type StatementRead, StatementReader } from "./statement-reader.ts";
-import { type Statement, Statements } from "./statements.ts";
-import { UnloggedTables } from "./unlogged-tables.ts";
-import { UnwatchedReads } from "./unwatched-reads.ts";
-import { signalRows, WriteBarrier } from "./write-barrier.ts";
+import { type AttachedParts, createAttachedParts, type SharedParts } from "./parts.ts";
+import type { Statement } from "./statements.ts";
 
 export { driverOf, loadParser };
-
-export interface QueryCacheParts extends CatalogParts {
-  readonly maxLagMs: number;
-  readonly sizeBytesMax: number;
-  /** These three serve `getOrSet`. */
-  readonly follower: Follower;
-  readonly freshness: Freshness<unknown>;
-  readonly reader: QueryReader;
-  readonly stranded: StrandedWriters;
-  readonly installer: AutoInstaller | undefined;
-}
 
 const firstCatchUpMsMax = 3_000;
 /** Statements that aren't cached also start a catch-up after this long, because their assessment uses the definitions. */
 const definitionsLifeMs = 5_000;
-/** A scheduled catch-up that takes longer has mostly waited, as for a connection or a busy event loop. */
-const scheduledMsMax = 10;
 const unusedAfterMs = 30_000;
 const unusedWarning =
   "attach() has seen no statement. If the application has sent any, it uses another copy of pg or another driver: see `npm ls pg`";
 
 export class Attachment {
-  readonly follower: AttachedFollower;
-  readonly freshness: Freshness<AttachedState | RingcacheError>;
+  readonly parts: AttachedParts;
   readonly parse: Parse;
-  readonly #parts: QueryCacheParts;
+  readonly #shared: SharedParts;
   readonly #runtime: Runtime;
-  readonly #barrier: WriteBarrier;
-  readonly #sessionParts: SessionParts;
-  readonly #results: LocalResults;
-  readonly #statements: Statements;
-  readonly #reader: StatementReader;
-  readonly #unwatched: UnwatchedReads;
-  readonly #savings = new Savings();
   readonly #sessions = new WeakMap<PgClient, ClientSession>();
   /** The functions that remove the hooks, by copy of `pg`. */
   readonly #hooks = new Map<Driver["Client"], () => void>();
-  readonly #turn = new IoTurn();
   readonly #unusedTimer: Timer;
   #isInUse = false;
 
-  constructor(parts: QueryCacheParts, parse: Parse) {
-    const { backend, database, objects, log, signals, warnings, installer } = parts;
-    const { runtime } = backend.host;
-    log.definitionsSql = versionSql(objects);
-    this.#parts = parts;
+  constructor(shared: SharedParts, parse: Parse) {
+    shared.log.definitionsSql = versionSql(shared.objects);
+    this.parts = createAttachedParts(shared, parse);
     this.parse = parse;
-    this.#runtime = runtime;
-    const savings = this.#savings;
-    const results = new LocalResults(parts.sizeBytesMax, runtime);
-    const statements = new Statements(parse);
-    const budget = new Budget(runtime, (work, costMs) => savings.recordCatchUp(costMs, work === "rows"));
-    const onSignal = (changed: Changed) => (): void => {
-      budget.recordSignal();
-      freshness.suspend(changed);
-    };
-    const watcher = new SignalWatcher(
-      signals,
-      {
-        rows: onSignal("rows"),
-        catalog: onSignal("catalog"),
-        sync: onSignal("catalog"),
-        clear: () => results.clear(),
-      },
-      backend.host.handle.provisional?.started,
-    );
-    const follower = new AttachedFollower(parts, results.clock);
-    const freshness = new Freshness<AttachedState | RingcacheError>(
-      follower,
-      watcher,
-      runtime,
-      parts.maxLagMs,
-    );
-    const signalling = { backend, signals, local: freshness };
-    const unlogged = new UnloggedTables(database, signals, () => signalRows(signalling), runtime);
-    const recordScheduled = (durationMs: number): void =>
-      savings.recordCatchUp(Math.min(durationMs, scheduledMsMax), false);
-    follower.onReading = (reading, cursor) => {
-      savings.recordReading(reading, cursor);
-      unlogged.follow(reading.fingerprint);
-    };
-    freshness.onCatchUp = (kind, durationMs) =>
-      kind === "scheduled" ? recordScheduled(durationMs) : budget.spend(kind, durationMs);
-    unlogged.freshness.onCatchUp = (_, durationMs) => recordScheduled(durationMs);
-    const barrier = new WriteBarrier({ ...signalling, unlogged, shared: parts.freshness }, runtime);
-    const checks = new LogChecks({
-      objects,
-      local: { follower, freshness },
-      shared: parts,
-      unlogged,
-      savings,
-    });
-    this.follower = follower;
-    this.freshness = freshness;
-    this.#barrier = barrier;
-    this.#results = results;
-    this.#statements = statements;
-    this.#sessionParts = { barrier, budget, savings, checks };
-    this.#unwatched = new UnwatchedReads({ installer, signals, objects }, runtime);
-    this.#reader = new StatementReader(
-      {
-        statements,
-        results,
-        freshness,
-        signals,
-        budget,
-        warnings,
-        savings,
-        stranded: parts.stranded,
-        turn: this.#turn,
-        onUnwatched: (read, refusal) => this.#onUnwatched(read, refusal),
-      },
-      runtime,
-    );
-    this.#unusedTimer = runtime.after(unusedAfterMs, () => {
-      for (const warning of this.warnings) warnings.degraded(warning);
+    this.#shared = shared;
+    this.#runtime = shared.backend.host.runtime;
+    this.#unusedTimer = this.#runtime.after(unusedAfterMs, () => {
+      for (const warning of this.warnings) shared.warnings.degraded(warning);
     });
   }
 
   get isClosed(): boolean {
-    return this.#barrier.isClosed;
+    return this.parts.barrier.isClosed;
   }
 
   get warnings(): string[] {
-    return this.#savings.calls === 0 && !this.#isInUse ? [unusedWarning] : [];
+    return this.parts.savings.calls === 0 && !this.#isInUse ? [unusedWarning] : [];
   }
 
   /** With `isInUse`, a client of the driver is waiting for the hooks, so this doesn't wait for a catch-up. */
   async add(driver: Driver, isInUse: boolean): Promise<void> {
-    const { backend } = this.#parts;
+    const { backend } = this.#shared;
     if (!this.#hooks.has(driver.Client))
       this.#hooks.set(
         driver.Client,
         installHooks(driver, this.#runtime, backend.resultsOf(""), {
           onSubmit: (call) => this.#submit(call),
-          onNotification: () => this.#barrier.suspendHits("catalog"),
+          onNotification: () => this.parts.barrier.suspendHits("catalog"),
         }),
       );
     const caughtUp = this.#catchUpFirst();
@@ -176,34 +73,30 @@ export class Attachment {
   }
 
   status(advisor: Advisor): Partial<QueryCacheStatus> {
-    const { size, sizeBytes } = this.#results.store;
-    const { state } = this.freshness;
+    const { size, sizeBytes } = this.parts.results.store;
+    const { state } = this.parts.freshness;
     const covered = state !== undefined && "coverage" in state ? state.coverage.tables.values() : [];
     return {
-      ...this.#savings.status(
+      ...this.parts.savings.status(
         Array.from(covered, ({ catalog }) => catalog.name),
         advisor,
       ),
       results: { count: size, memory_bytes: sizeBytes },
-      statements: this.#statements.busiest(),
+      statements: this.parts.statements.busiest(),
     };
   }
 
-  takeWindow(): Record<string, TableFigures> {
-    return this.#savings.takeWindow();
-  }
-
   close(): void {
-    this.#barrier.isClosed = true;
+    this.parts.barrier.isClosed = true;
     this.#unusedTimer.cancel();
-    this.#turn.close();
-    this.#results.clear();
+    this.parts.turn.close();
+    this.parts.results.clear();
     for (const remove of this.#hooks.values()) remove();
     this.#hooks.clear();
   }
 
   async #catchUpFirst(): Promise<void> {
-    const { follower, freshness } = this;
+    const { follower, freshness } = this.parts;
     await follower.loadFirstDefinitions();
     await freshness.sync();
     // The first catch-up sends a signal, which would keep the first statements from hitting.
@@ -212,57 +105,52 @@ export class Attachment {
 
   #submit(call: Call): Submitted {
     if (this.isClosed) return call.send();
+    const { follower, reader, savings, statements, unwatched } = this.parts;
     const startMs = this.#runtime.monotonicMs();
     this.#refreshIfDue();
     const session = this.#sessionOf(call);
-    const statement = this.#statements.of(preparedTextOf(call) ?? call.query.text ?? call.query.cursor?.text);
+    const statement = statements.of(preparedTextOf(call) ?? call.query.text ?? call.query.cursor?.text);
     const { syntax, stats } = statement;
-    const { effect, refusal } = this.follower.definitions?.assess(syntax) ?? assessWithoutCatalog(syntax);
+    const { effect, refusal } = follower.definitions?.assess(syntax) ?? assessWithoutCatalog(syntax);
     stats.calls++;
     session.begin(call, effect, statement);
-    if (syntax.targets.size > 0) this.#unwatched.recordWrite(syntax.targets);
+    if (syntax.targets.size > 0) unwatched.recordWrite(syntax.targets);
     if (call.loads.length > 0) this.#recordInFactories(call, syntax);
     const isRead = refusal === undefined || needsTriggers(refusal);
     const parameters = isRead
       ? (this.#refusalOf(call, session, statement) ?? parametersOf(call))
       : refusal.message;
-    this.#savings.recordCall(this.#runtime.monotonicMs() - startMs);
+    savings.recordCall(this.#runtime.monotonicMs() - startMs);
     if (typeof parameters === "string") {
       stats.recordMiss(parameters, { message: parameters });
       return session.send(call, statement);
     }
-    if (refusal === undefined) this.#reader.read({ call, session, statement, parameters });
-    else this.#reader.refuse({ call, session, statement, parameters }, refusal);
+    if (refusal === undefined) reader.read({ call, session, statement, parameters });
+    else reader.refuse({ call, session, statement, parameters }, refusal);
     return null;
   }
 
   #sessionOf(call: Call): ClientSession {
     let session = this.#sessions.get(call.client);
     if (session === undefined) {
-      session = new ClientSession(call, this.#sessionParts, this.#runtime);
+      session = new ClientSession(call, this.parts, this.#runtime);
       this.#sessions.set(call.client, session);
     }
     return session;
   }
 
-  /** Triggers would only cost time until a catch-up has reached the cluster. */
-  #onUnwatched(read: StatementRead, refusal: Refusal): Refusal | Promise<Refusal> {
-    if (this.freshness.state === undefined || !read.session.isPending(read.call)) return refusal;
-    return this.#unwatched.explain(read, refusal, this.follower.definitions?.id ?? "");
-  }
-
   #recordInFactories({ loads }: Call, { sources, ctes }: Syntax): void {
-    for (const { relations } of this.#parts.reader.factories.of(loads))
+    for (const { relations } of this.#shared.reader.factories.of(loads))
       for (const [sqlName, name] of sources)
         if (name.schema !== undefined || !ctes.has(name.relation)) relations.set(sqlName, name);
   }
 
   #refreshIfDue(): void {
-    const { follower, freshness } = this;
+    const { follower, freshness } = this.parts;
     const isAwaitingUpgrade = (freshness.state as RingcacheError | undefined)?.code === "UPGRADE_INCOMPLETE";
-    if (isAwaitingUpgrade && !mayHaveLegacyProcesses(this.#parts.backend)) freshness.expire();
+    if (isAwaitingUpgrade && !mayHaveLegacyProcesses(this.#shared.backend)) freshness.expire();
     if (freshness.lagMs > definitionsLifeMs)
-      this.#turn.after(() => [freshness.beginRead(), follower.loadFirstDefinitions()]);
+      this.parts.turn.after(() => [freshness.beginRead(), follower.loadFirstDefinitions()]);
   }
 
   /** Why this call of a pure statement can't use the cache. */

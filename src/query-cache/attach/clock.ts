@@ -60,8 +60,10 @@ export class Clock implements Position {
   #stamp(tag: string, at: number, columns?: ReadonlySet<string>): void {
     const stamp = this.#stamps.get(tag) ?? { at, wholeAt: 0, columnsAt: undefined };
     stamp.at = Math.max(stamp.at, at);
-    if (columns === undefined) [stamp.wholeAt, stamp.columnsAt] = [stamp.at, undefined];
-    else for (const column of columns) stamp.columnsAt = (stamp.columnsAt ?? new Map()).set(column, at);
+    if (columns === undefined) {
+      stamp.wholeAt = stamp.at;
+      stamp.columnsAt = undefined;
+    } else for (const column of columns) stamp.columnsAt = (stamp.columnsAt ?? new Map()).set(column, at);
     this.#stamps.delete(tag);
     this.#stamps.set(tag, stamp);
   }

@@ -139,7 +139,8 @@ export class LocalResults {
   }
 
   #isUnaffected({ analysis, recording }: Result, i: number, mention: Mention, tags: Tags): boolean {
-    const [{ table, control, output, witnesses }, { filters, checkedAt }] = [mention, analysis!];
+    const { table, control, output, witnesses } = mention;
+    const { filters, checkedAt } = analysis!;
     const areFilteredOut = (columns: readonly string[]): boolean =>
       filters[i]!.some((filter) => this.clock.isUnchanged(filter, checkedAt, columns));
     const areNotShown = (): boolean =>

@@ -221,8 +221,10 @@ export class StatementReader {
       if (plan !== undefined && "message" in plan) return plan;
       if (plan !== undefined && plan.parameterCount !== parameters.length)
         return { message: "it has the wrong number of parameters" };
-      if (plan !== undefined)
-        [statement.stats.tables, statement.stats.tableNames] = [plan.tables, plan.tableNames];
+      if (plan !== undefined) {
+        statement.stats.tables = plan.tables;
+        statement.stats.tableNames = plan.tableNames;
+      }
       result &&= results.analyze(key, result, state, plan!, parameters);
     }
     return result !== undefined && results.isCurrent(result, state.tags)
@@ -266,7 +268,8 @@ export class StatementReader {
     // Catch-ups miss a role that is granted and revoked between two of them, so a shape must succeed once with the roles they saw.
     const permission = statement.shapeId + context.id + state.reading.fingerprint;
     const checksRoles = this.#permitted.get(permission) === undefined;
-    const [loadedAt, recording] = [results.clock.now, new Recording(statement.latest.columns)];
+    const loadedAt = results.clock.now;
+    const recording = new Recording(statement.latest.columns);
     const cause = this.#causeOf(lookup);
     session.startTiming(stats);
     const checkSql = `SELECT ${context.check.sql}${checksRoles ? `, ${rolesSql}` : ""}`;

@@ -9,14 +9,22 @@ import { type Signals, SignalWatcher } from "../signals.ts";
 const lifeMs = 1_000;
 const namesMax = 1_000;
 
+interface UnloggedParts {
+  readonly database: Database;
+  readonly signals: Signals;
+  signalRows(): Promise<void>;
+  /** Called with the duration of each check that a write has started. */
+  onCheck(durationMs: number): void;
+}
+
 export class UnloggedTables {
-  readonly freshness: Freshness<ReadonlySet<string>>;
+  readonly #freshness: Freshness<ReadonlySet<string>>;
   /** The targets of this process's writes. */
   readonly #names = new Set<string>();
   #fingerprint: string | undefined;
   #isOutdated = false;
 
-  constructor(database: Database, signals: Signals, signalRows: () => Promise<void>, runtime: Runtime) {
+  constructor({ database, signals, signalRows, onCheck }: UnloggedParts, runtime: Runtime) {
     let version: string | null | undefined;
     const catchUp = async (): Promise<ReadonlySet<string>> => {
       const row = (await database.query(unloggedTablesSql(this.#names)))!;
@@ -30,9 +38,16 @@ export class UnloggedTables {
       (await database.query(`SELECT ${targetsVersionSql(this.#names)} AS version`))!.version === version
         ? 0
         : undefined;
-    const suspend = (): void => this.freshness.suspend("catalog");
+    const suspend = (): void => this.suspend();
     const watcher = new SignalWatcher(signals, { catalog: suspend, sync: suspend });
-    this.freshness = new Freshness({ catchUp, confirm }, watcher, runtime, lifeMs);
+    this.#freshness = new Freshness({ catchUp, confirm }, watcher, runtime, lifeMs, (_, durationMs) =>
+      onCheck(durationMs),
+    );
+  }
+
+  /** Call it when the catalog may have changed. */
+  suspend(): void {
+    this.#freshness.suspend("catalog");
   }
 
   /** Call it with each reading, because a table may have lost its triggers. */
@@ -43,12 +58,12 @@ export class UnloggedTables {
 
   /** What the last check has found, which may no longer hold. */
   hadAll(targets: readonly string[]): boolean {
-    return areIn(this.freshness.state, targets);
+    return areIn(this.#freshness.state, targets);
   }
 
   /** Call it after the commit, because a process that starts to cache one of `targets` sends a signal first. Never rejects. */
   hasAll(targets: readonly string[]): boolean | Promise<boolean> {
-    const { freshness } = this;
+    const freshness = this.#freshness;
     const added = targets.filter((name) => !this.#names.has(name) && this.#names.size < namesMax);
     for (const name of added) this.#names.add(name);
     if (added.length > 0 || this.#isOutdated) freshness.expire();

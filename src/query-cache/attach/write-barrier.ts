@@ -69,7 +69,7 @@ export class WriteBarrier {
   wait(effect: Effect, isUnlogged: boolean | Promise<boolean>, limitMs: number): Promise<void> | undefined {
     if (this.isClosed) return undefined;
     this.suspendHits(effect >= Effect.catalog ? "catalog" : "rows");
-    if (effect >= Effect.catalog) this.#parts.unlogged.freshness.suspend("catalog");
+    if (effect >= Effect.catalog) this.#parts.unlogged.suspend();
     return isUnlogged === true ? undefined : this.#waitForSignal(effect, isUnlogged, limitMs);
   }
 

@@ -3,7 +3,6 @@ import { backoff } from "../../base/backoff.ts";
 import { messageOf, type RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { sqlStateOf } from "../../coordination/postgres/errors.ts";
-import type { PostgresTarget } from "../../coordination/postgres/url.ts";
 import { Database } from "../database.ts";
 import type { Objects } from "../objects.ts";
 import type { QueryWarnings } from "../query-warnings.ts";
@@ -18,7 +17,6 @@ import { LosingTables } from "./losing-tables.ts";
 import { RequestPauses } from "./request-pauses.ts";
 
 export interface InstallerParts {
-  readonly target: PostgresTarget;
   readonly objects: Objects;
   readonly warnings: QueryWarnings;
   /** The connection of the catch-ups. */
@@ -84,7 +82,9 @@ export class AutoInstaller {
 
   /** Ends a window: publishes its figures, and removes triggers that don't pay. Never rejects. */
   async review(): Promise<void> {
-    const [ledger, losing, { database }] = [this.#ledger, this.#losing, this.#parts];
+    const ledger = this.#ledger;
+    const losing = this.#losing;
+    const { database } = this.#parts;
     const { figures, needed } = this.#parts.takeWindow();
     const mayLose = losing.addWindow(figures);
     ledger.own = { ...ledger.own, needed, figures: losing.own };
@@ -138,8 +138,9 @@ export class AutoInstaller {
 
   async #run(): Promise<void> {
     const requests = this.#requests;
-    [this.#requests, this.#isDue] = [new Map(), false];
-    this.#database = new Database(this.#parts.target, this.#runtime, timeoutMs);
+    this.#requests = new Map();
+    this.#isDue = false;
+    this.#database = new Database(this.#parts.database.target, this.#runtime, timeoutMs);
     const isDone = await this.#attempt(this.#database, [...requests.values()]);
     await this.#database.close();
     this.#timer = undefined;
@@ -175,7 +176,8 @@ export class AutoInstaller {
     for (const table of this.#postponed) this.problems.advice.delete(table);
     this.#postponed.clear();
     const { steps, isBehind } = await this.#planner.plan(database, requests, this.#losing.tables);
-    let [isDone, hasChanged] = [true, false];
+    let isDone = true;
+    let hasChanged = false;
     for (const { table, sql, isRemoval, onDone } of steps) {
       try {
         const guarded = `SET LOCAL lock_timeout = 1; ${sql}${autoGuardSql(objects, false)}`;

@@ -45,7 +45,7 @@ export async function attach(
   const queries = queryCache(shop.cache, { ...defaults, ...options } as QueryCacheOptions);
   const engine = [...Object(shop.cache)[Symbol.for("ringcache.queryBackend")](8).host.queryCaches].at(-1);
   /** Ends a window of `tables: "auto"`. */
-  const review = (): Promise<void> => engine.installer.review();
+  const review = (): Promise<void> => engine.parts.installer.review();
   if (options.tables !== "auto") await queries.install();
   await queries.attach(pg);
   const connect = async (config: Pg.ClientConfig = {}) => {

@@ -343,6 +343,23 @@ test.for([
   expect(stderr).not.toContain(password);
 });
 
+test("without a URL, the query cache's errors and status name the missing variable", async () => {
+  const { run } = await open();
+  const code = `${withObjects}
+    const options = { ttl: 60, reads: { products: { id: 7 } }, whenUnavailable: "throw" };
+    const calls = [queries.getOrSet("a", () => 1, options), queries.sync(), queries.install(), queries.uninstall()];
+    const errors = await Promise.all(calls.map((call) => call.catch(({ code, message }) => [code, message])));
+    console.log(JSON.stringify([...errors, queries.status().warnings]));`;
+  const reason = expect.stringContaining("set DATABASE_URL or RINGCACHE_DATABASE_URL");
+  expect(JSON.parse((await run(code, { DATABASE_URL: "" })).stdout)).toEqual([
+    ["DATABASE_UNAVAILABLE", reason],
+    ["NOT_READY", reason],
+    ["NOT_READY", reason],
+    ["NOT_READY", reason],
+    [reason],
+  ]);
+});
+
 test("an unreachable database or store fails no statement, and delays no connection", async () => {
   const { run } = await open();
   const closed = urlOf(await freePort());

@@ -3,10 +3,11 @@
  * is cut at random moments. Each recovered partition must be in a state that it once had, and must include
  * every write that was guaranteed durable.
  */
+
+import type { Fsync } from "../../../src/config/config.ts";
 import type { CheckpointContent, Chunk } from "../../../src/disk/checkpoints.ts";
 import { DataFolder } from "../../../src/disk/data-folder.ts";
 import { FrameKind } from "../../../src/disk/frames.ts";
-import type { Fsync } from "../../../src/disk/journal-sync.ts";
 import type { PartitionLoader } from "../../../src/disk/recovery.ts";
 import { silentLog } from "../../../src/telemetry/log.ts";
 import { calmDisk, type DiskFaults, SimDisk } from "../fakes/sim-disk.ts";

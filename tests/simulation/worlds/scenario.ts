@@ -4,8 +4,8 @@
  * clients' history must be linearizable.
  */
 import type { EvictionPolicy } from "../../../src/config/config.ts";
+import { type Fsync, fsyncPolicies } from "../../../src/config/config.ts";
 import type { NearConsistency } from "../../../src/config/release.ts";
-import { type Fsync, fsyncPolicies } from "../../../src/disk/journal-sync.ts";
 import type { PartitionMap } from "../../../src/ring/partition-map/partition-map.ts";
 import { Hooks } from "../checks/hooks.ts";
 import { checkLinearizability, describeVerdict, type Operation } from "../checks/linearizability.ts";

@@ -1,10 +1,10 @@
 /** A test harness that writes and recovers a journal on a simulated disk with a manual clock. */
 
+import type { Fsync } from "../../../src/config/config.ts";
 import { FrameKind } from "../../../src/disk/frames.ts";
 import { Journal } from "../../../src/disk/journal.ts";
 import { JournalFiles } from "../../../src/disk/journal-files.ts";
 import { JournalReader, journalFiles, journalFolder } from "../../../src/disk/journal-reader.ts";
-import type { Fsync } from "../../../src/disk/journal-sync.ts";
 import { Reserve } from "../../../src/disk/reserve.ts";
 import { SimDisk, type SimDiskProcess } from "../../simulation/fakes/sim-disk.ts";
 import { Random } from "../../simulation/random.ts";

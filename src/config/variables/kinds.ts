@@ -1,14 +1,13 @@
 /** The value types of options: their syntax, parsing and bounds. */
 import { isIPv6 } from "node:net";
 import * as v from "valibot";
-import { bounds, type Syntax } from "../../config/bounds.ts";
 import { parseBoolean, parseChoice } from "../../input/choice.ts";
 import { parseDurationMs, parseSeconds } from "../../input/duration.ts";
 import { parseSizeBytes } from "../../input/size.ts";
 import { withHost } from "../../input/url.ts";
-import type { Address } from "../../net/addresses.ts";
-import { isPattern, patternsMax } from "../../users/user.ts";
-import { isUserName } from "../../users/user-lines.ts";
+import { bounds, type Syntax } from "../bounds.ts";
+
+type Address = Readonly<{ host: string; port: number }>;
 
 export interface Kind<T> {
   /** Represents the value in the help. Empty for a boolean flag, which takes no value. */
@@ -19,6 +18,8 @@ export interface Kind<T> {
   readonly schema: v.GenericSchema<string, T>;
   /** The value may contain a password, so it is never printed. */
   readonly isSecret?: boolean;
+  /** Quotes and spaces around a variable's value may belong to a password, so they are kept. */
+  readonly isVerbatim?: boolean;
   /** The flag may be given several times: the schema gets its values, one per line. Otherwise the last one wins. */
   readonly isRepeatable?: boolean;
 }
@@ -168,6 +169,7 @@ export const secret: Kind<string> = {
   bound: "a string of up to 512 characters",
   schema: v.pipe(v.string(), v.maxLength(512)),
   isSecret: true,
+  isVerbatim: true,
 };
 
 function readAddress(text: string): Address {
@@ -177,7 +179,7 @@ function readAddress(text: string): Address {
   return { host: bracketed ?? plain ?? "", port: port === undefined ? Number.NaN : Number(port) };
 }
 
-function listOf(text: string): string[] {
+export function listOf(text: string): string[] {
   return text === "" ? [] : text.split(",").map((item) => item.trim());
 }
 
@@ -201,18 +203,6 @@ export const folder: Kind<string> = {
 /** An existing file. Empty if not set. */
 export const file: Kind<string> = { ...folder, placeholder: "FILE", bound: "the path of a file" };
 
-/** The key or channel patterns that a user may access. */
-export const patterns: Kind<readonly string[]> = {
-  placeholder: "PATTERNS",
-  unit: "",
-  bound: `up to ${patternsMax} comma-separated patterns without spaces`,
-  schema: v.pipe(
-    v.string(),
-    v.transform(listOf),
-    v.check((list) => list.length <= patternsMax && list.every(isPattern)),
-  ),
-};
-
 /** A host without a port. If empty, it is detected automatically. */
 export const optionalHost: Kind<string> = {
   placeholder: "HOST",
@@ -223,18 +213,6 @@ export const optionalHost: Kind<string> = {
     v.transform((text) => text.replace(/^\[(.*)\]$/, "$1")),
     v.check((host) => host === "" || isHost(host)),
   ),
-};
-
-/** A user name with an optional password. */
-export const credentials: Kind<string> = {
-  placeholder: "NAME[:PASSWORD]",
-  unit: "",
-  bound: "NAME or NAME:PASSWORD",
-  schema: v.pipe(
-    v.string(),
-    v.check((text) => text === "" || isUserName(text.split(":")[0]!)),
-  ),
-  isSecret: true,
 };
 
 /** Host names without ports. */
