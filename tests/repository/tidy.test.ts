@@ -61,7 +61,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/node":
     ". measurements persistence backup transactions routing replica-reads partition-host memory watches replication partition near protocol",
   "src/node/partition": ". followers",
-  "src/engine": "operations keyspace",
+  "src/engine": "operations keyspace arguments",
   "src/engine/operations": ". scripts|bitmaps|hyperloglog types",
   "src/cli": ". commands store node|migration client terminal args",
   "src/coordination": "folder|nats|postgres .",

@@ -5,6 +5,8 @@
 
 import { type Key, keyOf, type Span, spanOf } from "../../storage/span.ts";
 import type { Kind } from "../../telemetry/metrics/operations.ts";
+import { operationFields } from "../arguments/fields.ts";
+import { type Layout, layoutOf } from "../arguments/layout.ts";
 
 /** Operation codes. They are sent over the wire, so they must never change. */
 export const Code = {
@@ -125,7 +127,7 @@ export const Code = {
   atomic: 104,
   /** As `version`, but a missing key has a version too. */
   watch: 105,
-  /** A Lua script. Values: its SHA-1, its source, its arguments. */
+  /** A Lua script. */
   evaluate: 110,
   evaluateWithoutAdding: 111,
   /** Moves a key to another database. */
@@ -157,6 +159,15 @@ export const Code = {
   swap: 255,
 } as const;
 export type Code = (typeof Code)[keyof typeof Code];
+
+/** Indexed by code. */
+export const layouts: readonly (Layout | undefined)[] = Object.entries(Code).reduce<Layout[]>(
+  (all, [name, code]) => {
+    all[code] = layoutOf(operationFields[name as keyof typeof Code]);
+    return all;
+  },
+  [],
+);
 
 /** The `code` of an {@link AtomicBatch}. */
 export const atomicBatchCode = 0;

@@ -1,7 +1,7 @@
-/** The definitions of all operations. To add one, add an entry here and the function that executes it. */
+/** The definitions of all operations. Their arguments are declared in `engine/arguments/fields.ts`. */
 import { Feature } from "../../config/features.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
-import { Code } from "../keyspace/operation.ts";
+import { Code, layouts } from "../keyspace/operation.ts";
 import * as backed from "./backed.ts";
 import { getBitFields, setBitFields } from "./bitmaps/bit-fields.ts";
 import { combineBits } from "./bitmaps/bit-logic.ts";
@@ -44,11 +44,7 @@ type May = "read" | "free" | "add";
 export interface Row {
   readonly name: string;
   readonly may: May;
-  /**
-   * The arguments after the keys, in wire order: `f` is the flags (u8), `n` a number (f64), `v` a value, and
-   * `i` the increment of `add` (i64). The last letter applies to all further arguments. A final `o` is flags that a
-   * later release has added, which are omitted if they are 0.
-   */
+  /** See `Layout.form`. */
   readonly form: string;
   /** The kind that it is counted as in metrics. */
   readonly kind: Kind;
@@ -58,23 +54,23 @@ export interface Row {
   readonly feature?: Feature;
 }
 
+type Definition = Omit<Row, "name" | "form">;
+
 function row(
   may: May,
-  form: string,
   execute: strings.Execute,
   of: cost.Cost = cost.small,
   kind: Kind = Kind.run,
-): Omit<Row, "name"> {
-  return { may, form, kind, cost: of, execute };
+): Definition {
+  return { may, kind, cost: of, execute };
 }
 
 function ofCollection(
   may: May,
-  form: string,
   execute: strings.Execute,
   of: cost.Cost = may === "read" ? cost.ofMembers : cost.ofMemberChange,
-): Omit<Row, "name"> {
-  return { ...row(may, form, execute, of), feature: Feature.collections };
+): Definition {
+  return { ...row(may, execute, of), feature: Feature.collections };
 }
 
 function rowNeeding(feature: Feature): typeof row {
@@ -91,138 +87,136 @@ const ofFieldAccess = rowNeeding(Feature.hashFieldAccess);
  * An operation that does nothing itself. It comes first in an atomic batch, and the partition or the batch
  * executor acts on it.
  */
-function marker(form: string): Omit<Row, "name"> {
-  return { ...row("read", form, () => 1), feature: Feature.transactions };
-}
+const marker: Definition = { ...row("read", () => 1), feature: Feature.transactions };
 
-const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
-  get: row("read", "", strings.get, cost.ofValue, Kind.get),
-  set: row("add", "fvn", strings.set, cost.ofSet, Kind.set),
-  getDelete: row("free", "", strings.getDelete, cost.ofGetDelete),
-  getExpire: row("free", "n", strings.getExpire, cost.ofGetExpire),
-  append: row("add", "v", strings.append, cost.ofAppend),
-  length: row("read", "", strings.length),
-  getRange: row("read", "nn", strings.getRange, cost.ofGetRange),
-  setRange: row("add", "nv", strings.setRange, cost.ofSetRange),
-  add: row("add", "i", strings.add, cost.ofKeys),
-  countCalls: { ...row("add", "n", countCalls, cost.ofCount), feature: Feature.countCalls },
-  addFloat: row("add", "v", strings.addFloat, cost.ofAddFloat),
-  delete: row("free", "n", keys.remove, cost.ofKeys, Kind.delete),
-  exists: row("read", "", keys.exists, cost.small, Kind.has),
-  expire: row("free", "nf", keys.expire, cost.ofExpire),
-  expiry: row("read", "f", keys.expiry),
-  rename: row("add", "f", keys.rename, cost.ofRename),
-  move: { ...row("add", "", keys.move, cost.ofRename), feature: Feature.databases },
-  copy: row("add", "f", keys.copy, cost.ofCopy),
-  setAll: row("add", "v", keys.setAll, cost.ofSetAll),
-  version: row("read", "", keys.version, cost.ofKeys),
-  guard: row("read", "n", keys.guard),
-  inspect: row("read", "", keys.inspect),
-  describe: { ...row("read", "n", describe, cost.ofDescription), feature: Feature.describe },
-  scan: row("read", "nnv", keys.scan, cost.ofFound),
-  flush: row("free", "nn", keys.flush, cost.ofFound),
-  randomKey: row("read", "n", randomKey, cost.ofFound),
-  size: row("read", "v", keys.size),
-  script: row("add", "v", script, cost.ofScript),
-  limit: row("read", "n", () => null),
+const rows: Readonly<Record<keyof typeof Code, Definition>> = {
+  get: row("read", strings.get, cost.ofValue, Kind.get),
+  set: row("add", strings.set, cost.ofSet, Kind.set),
+  getDelete: row("free", strings.getDelete, cost.ofGetDelete),
+  getExpire: row("free", strings.getExpire, cost.ofGetExpire),
+  append: row("add", strings.append, cost.ofAppend),
+  length: row("read", strings.length),
+  getRange: row("read", strings.getRange, cost.ofGetRange),
+  setRange: row("add", strings.setRange, cost.ofSetRange),
+  add: row("add", strings.add, cost.ofKeys),
+  countCalls: { ...row("add", countCalls, cost.ofCount), feature: Feature.countCalls },
+  addFloat: row("add", strings.addFloat, cost.ofAddFloat),
+  delete: row("free", keys.remove, cost.ofKeys, Kind.delete),
+  exists: row("read", keys.exists, cost.small, Kind.has),
+  expire: row("free", keys.expire, cost.ofExpire),
+  expiry: row("read", keys.expiry),
+  rename: row("add", keys.rename, cost.ofRename),
+  move: { ...row("add", keys.move, cost.ofRename), feature: Feature.databases },
+  copy: row("add", keys.copy, cost.ofCopy),
+  setAll: row("add", keys.setAll, cost.ofSetAll),
+  version: row("read", keys.version, cost.ofKeys),
+  guard: row("read", keys.guard),
+  inspect: row("read", keys.inspect),
+  describe: { ...row("read", describe, cost.ofDescription), feature: Feature.describe },
+  scan: row("read", keys.scan, cost.ofFound),
+  flush: row("free", keys.flush, cost.ofFound),
+  randomKey: row("read", randomKey, cost.ofFound),
+  size: row("read", keys.size),
+  script: row("add", script, cost.ofScript),
+  limit: row("read", () => null),
   // Outside a batch, these two have their own, older wire formats.
   compareAndSet: {
-    ...row("add", "nv", strings.compareAndSet, cost.ofCompareAndSet, Kind.compareAndSet),
+    ...row("add", strings.compareAndSet, cost.ofCompareAndSet, Kind.compareAndSet),
     feature: Feature.batchedVersions,
   },
-  entry: { ...row("read", "", strings.entry, cost.ofValue, Kind.get), feature: Feature.batchedVersions },
-  setEach: { ...row("add", "v", keys.setEach, cost.ofSetEach), feature: Feature.setEach },
-  put: { ...row("add", "fnnnnnnnv", entries.put, cost.ofPut, Kind.set), feature: Feature.entryMetadata },
-  find: { ...row("read", "o", entries.find, cost.ofFind, Kind.get), feature: Feature.entryMetadata },
-  invalidate: { ...row("free", "fv", invalidate), feature: Feature.invalidation },
-  invalidateTags: { ...row("free", "fv", invalidateTags), feature: Feature.invalidateTags },
-  inPartitions: { ...row("read", "v", () => 1), feature: Feature.ownerInvalidations },
-  openWindow: { ...row("read", "n", openWindow), feature: Feature.removalWindows },
-  closeWindow: { ...row("read", "n", closeWindow), feature: Feature.removalWindows },
-  load: { ...row("read", "fnnnnnv", loads.load, cost.ofFind, Kind.get), feature: Feature.singleFlightLoads },
-  abandon: { ...row("read", "fnnnv", loads.abandon), feature: Feature.singleFlightLoads },
-  takeTurn: ofTurn("read", "n", turns.takeTurn, cost.ofFind, Kind.get),
-  putInTurn: ofTurn("add", "fnnnnnnnnv", turns.putInTurn, cost.ofPut, Kind.set),
-  endTurn: ofTurn("read", "n", turns.endTurn),
-  putUnsaved: ofBacked("add", "fnnnnnnnnv", backed.putUnsaved, cost.ofPut, Kind.set),
-  addUnsaved: ofBacked("add", "n", backed.addUnsaved, cost.ofKeys),
-  claimUnsaved: ofBacked("read", "fnnnnv", backed.claimUnsaved, cost.ofFound),
-  markSaved: ofBacked("free", "n", backed.markSaved, cost.ofFind),
-  markFailed: ofBacked("read", "v", backed.markFailed),
-  forgetSaved: ofBacked("free", "", backed.forgetSaved, cost.ofKeys, Kind.delete),
-  outdate: { ...row("free", "", entries.outdate, cost.ofKeys), feature: Feature.entryMetadata },
-  nearFind: { ...row("read", "no", entries.nearFind, cost.ofFind, Kind.get), feature: Feature.nearCache },
-  dump: ofCollection("read", "", dumps.dump),
-  restore: { ...row("add", "fnv", dumps.restore, cost.ofRestore), feature: Feature.collections },
-  members: ofCollection("read", "f", collections.members),
-  countMembers: { ...row("read", "f", collections.countMembers), feature: Feature.collections },
-  hasMembers: ofCollection("read", "fv", collections.hasMembers),
-  removeMembers: ofCollection("free", "fv", collections.removeMembers),
+  entry: { ...row("read", strings.entry, cost.ofValue, Kind.get), feature: Feature.batchedVersions },
+  setEach: { ...row("add", keys.setEach, cost.ofSetEach), feature: Feature.setEach },
+  put: { ...row("add", entries.put, cost.ofPut, Kind.set), feature: Feature.entryMetadata },
+  find: { ...row("read", entries.find, cost.ofFind, Kind.get), feature: Feature.entryMetadata },
+  invalidate: { ...row("free", invalidate), feature: Feature.invalidation },
+  invalidateTags: { ...row("free", invalidateTags), feature: Feature.invalidateTags },
+  inPartitions: { ...row("read", () => 1), feature: Feature.ownerInvalidations },
+  openWindow: { ...row("read", openWindow), feature: Feature.removalWindows },
+  closeWindow: { ...row("read", closeWindow), feature: Feature.removalWindows },
+  load: { ...row("read", loads.load, cost.ofFind, Kind.get), feature: Feature.singleFlightLoads },
+  abandon: { ...row("read", loads.abandon), feature: Feature.singleFlightLoads },
+  takeTurn: ofTurn("read", turns.takeTurn, cost.ofFind, Kind.get),
+  putInTurn: ofTurn("add", turns.putInTurn, cost.ofPut, Kind.set),
+  endTurn: ofTurn("read", turns.endTurn),
+  putUnsaved: ofBacked("add", backed.putUnsaved, cost.ofPut, Kind.set),
+  addUnsaved: ofBacked("add", backed.addUnsaved, cost.ofKeys),
+  claimUnsaved: ofBacked("read", backed.claimUnsaved, cost.ofFound),
+  markSaved: ofBacked("free", backed.markSaved, cost.ofFind),
+  markFailed: ofBacked("read", backed.markFailed),
+  forgetSaved: ofBacked("free", backed.forgetSaved, cost.ofKeys, Kind.delete),
+  outdate: { ...row("free", entries.outdate, cost.ofKeys), feature: Feature.entryMetadata },
+  nearFind: { ...row("read", entries.nearFind, cost.ofFind, Kind.get), feature: Feature.nearCache },
+  dump: ofCollection("read", dumps.dump),
+  restore: { ...row("add", dumps.restore, cost.ofRestore), feature: Feature.collections },
+  members: ofCollection("read", collections.members),
+  countMembers: { ...row("read", collections.countMembers), feature: Feature.collections },
+  hasMembers: ofCollection("read", collections.hasMembers),
+  removeMembers: ofCollection("free", collections.removeMembers),
   randomMembers: {
-    ...row("read", "fnn", randomMembers, cost.ofRandomMembers),
+    ...row("read", randomMembers, cost.ofRandomMembers),
     feature: Feature.collections,
   },
-  scanMembers: { ...row("read", "fnnv", scans.scanMembers, cost.ofMemberPage), feature: Feature.collections },
-  encoding: { ...row("read", "", scans.encoding), feature: Feature.collections },
-  hashSet: ofCollection("add", "fv", hashes.hashSet),
-  hashGet: ofCollection("read", "v", hashes.hashGet),
-  hashGetEach: ofCollection("read", "v", hashes.hashGetEach),
-  hashLength: ofCollection("read", "v", hashes.hashLength),
-  hashAdd: ofCollection("add", "v", hashes.hashAdd),
-  hashAddFloat: ofCollection("add", "v", hashes.hashAddFloat),
-  hashExpire: { ...row("add", "nfv", expiries.hashExpire, cost.ofFieldExpiry), feature: Feature.collections },
-  hashExpiry: ofCollection("read", "fv", expiries.hashExpiry),
-  hashGetDelete: ofFieldAccess("free", "v", fieldAccess.hashGetDelete, cost.ofFieldsTaken),
-  hashGetExpire: ofFieldAccess("add", "nfv", fieldAccess.hashGetExpire, cost.ofFieldsRetimed),
-  hashSetExpire: ofFieldAccess("add", "nfv", fieldAccess.hashSetExpire, cost.ofFieldsSet),
-  getBitFields: ofBitmap("read", "v", getBitFields, cost.ofBitFieldsRead),
-  setBitFields: ofBitmap("add", "v", setBitFields, cost.ofBitFieldsWritten),
-  countBits: ofBitmap("read", "fn", countBits, cost.ofBitScan),
-  findBit: ofBitmap("read", "fn", findBit, cost.ofBitScan),
-  combineBits: ofBitmap("add", "f", combineBits, cost.ofBitLogic),
-  sketchAdd: ofHyperLogLog("add", "v", sketches.sketchAdd, cost.ofSketchChange),
-  sketchCount: ofHyperLogLog("free", "", sketches.sketchCount, cost.ofSketchCount),
-  sketchUnion: ofHyperLogLog("read", "", sketches.sketchUnion, cost.ofSketchUnion),
-  sketchMerge: ofHyperLogLog("add", "v", sketches.sketchMerge, cost.ofSketchMerge),
-  setAdd: ofCollection("add", "v", sets.setAdd),
-  setPop: ofCollection("free", "nn", sets.setPop),
-  setMove: ofCollection("add", "v", sets.setMove),
-  combineSets: ofCollection("read", "fn", combining.combineSets),
-  storeCombined: ofCollection("add", "fn", combining.storeCombined),
-  sortedAdd: ofCollection("add", "fv", sortedSets.sortedAdd),
-  sortedScores: ofCollection("read", "v", sortedSets.sortedScores),
-  sortedRank: ofCollection("read", "fv", sortedSets.sortedRank),
-  sortedRange: ofCollection("read", "fnnnnv", sortedRanges.sortedRange),
-  sortedTake: ofCollection("free", "fnnnnv", sortedRanges.sortedTake),
-  storeSortedRange: ofCollection("add", "fnnnnv", sortedRanges.storeSortedRange),
-  sortedPop: ofCollection("free", "fn", sortedRanges.sortedPop, cost.ofSortedPop),
-  listPush: ofCollection("add", "fv", lists.listPush, cost.ofListChange),
-  listRange: ofCollection("read", "n", lists.listRange),
-  listTrim: ofCollection("free", "n", lists.listTrim, cost.ofListCut),
-  listTake: ofCollection("free", "fn", lists.listTake, cost.ofListTake),
-  listSet: ofCollection("add", "nv", lists.listSet, cost.ofListChange),
-  listInsert: ofCollection("add", "fv", lists.listInsert, cost.ofListChange),
-  listRemove: ofCollection("free", "nv", lists.listRemove, cost.ofListCut),
-  listFind: ofCollection("read", "nnnv", lists.listFind, cost.ofListFind),
-  listMove: ofCollection("add", "f", lists.listMove, cost.ofListTake),
-  evaluate: { ...row("add", "fv", evaluate, cost.ofScript), feature: Feature.transactions },
-  evaluateWithoutAdding: { ...row("free", "fv", evaluate, cost.ofScript), feature: Feature.transactions },
-  label: { ...row("read", "v", label), feature: Feature.transactions },
-  logRestore: { ...row("add", "nnv", logRestore, cost.ofGiven), feature: Feature.restoreLog },
-  stage: { ...row("add", "fnv", staging.stage, cost.ofGiven), feature: Feature.staging },
-  swap: { ...row("add", "nn", staging.swap, cost.ofExpire), feature: Feature.staging },
-  lock: marker("fnv"),
-  unlock: marker("v"),
-  token: marker("nv"),
-  atomic: marker(""),
-  rollback: { ...row("free", "n", keys.rollback), feature: Feature.transactions },
-  watch: { ...row("read", "", keys.watch, cost.ofKeys), feature: Feature.transactions },
+  scanMembers: { ...row("read", scans.scanMembers, cost.ofMemberPage), feature: Feature.collections },
+  encoding: { ...row("read", scans.encoding), feature: Feature.collections },
+  hashSet: ofCollection("add", hashes.hashSet),
+  hashGet: ofCollection("read", hashes.hashGet),
+  hashGetEach: ofCollection("read", hashes.hashGetEach),
+  hashLength: ofCollection("read", hashes.hashLength),
+  hashAdd: ofCollection("add", hashes.hashAdd),
+  hashAddFloat: ofCollection("add", hashes.hashAddFloat),
+  hashExpire: { ...row("add", expiries.hashExpire, cost.ofFieldExpiry), feature: Feature.collections },
+  hashExpiry: ofCollection("read", expiries.hashExpiry),
+  hashGetDelete: ofFieldAccess("free", fieldAccess.hashGetDelete, cost.ofFieldsTaken),
+  hashGetExpire: ofFieldAccess("add", fieldAccess.hashGetExpire, cost.ofFieldsRetimed),
+  hashSetExpire: ofFieldAccess("add", fieldAccess.hashSetExpire, cost.ofFieldsSet),
+  getBitFields: ofBitmap("read", getBitFields, cost.ofBitFieldsRead),
+  setBitFields: ofBitmap("add", setBitFields, cost.ofBitFieldsWritten),
+  countBits: ofBitmap("read", countBits, cost.ofBitScan),
+  findBit: ofBitmap("read", findBit, cost.ofBitScan),
+  combineBits: ofBitmap("add", combineBits, cost.ofBitLogic),
+  sketchAdd: ofHyperLogLog("add", sketches.sketchAdd, cost.ofSketchChange),
+  sketchCount: ofHyperLogLog("free", sketches.sketchCount, cost.ofSketchCount),
+  sketchUnion: ofHyperLogLog("read", sketches.sketchUnion, cost.ofSketchUnion),
+  sketchMerge: ofHyperLogLog("add", sketches.sketchMerge, cost.ofSketchMerge),
+  setAdd: ofCollection("add", sets.setAdd),
+  setPop: ofCollection("free", sets.setPop),
+  setMove: ofCollection("add", sets.setMove),
+  combineSets: ofCollection("read", combining.combineSets),
+  storeCombined: ofCollection("add", combining.storeCombined),
+  sortedAdd: ofCollection("add", sortedSets.sortedAdd),
+  sortedScores: ofCollection("read", sortedSets.sortedScores),
+  sortedRank: ofCollection("read", sortedSets.sortedRank),
+  sortedRange: ofCollection("read", sortedRanges.sortedRange),
+  sortedTake: ofCollection("free", sortedRanges.sortedTake),
+  storeSortedRange: ofCollection("add", sortedRanges.storeSortedRange),
+  sortedPop: ofCollection("free", sortedRanges.sortedPop, cost.ofSortedPop),
+  listPush: ofCollection("add", lists.listPush, cost.ofListChange),
+  listRange: ofCollection("read", lists.listRange),
+  listTrim: ofCollection("free", lists.listTrim, cost.ofListCut),
+  listTake: ofCollection("free", lists.listTake, cost.ofListTake),
+  listSet: ofCollection("add", lists.listSet, cost.ofListChange),
+  listInsert: ofCollection("add", lists.listInsert, cost.ofListChange),
+  listRemove: ofCollection("free", lists.listRemove, cost.ofListCut),
+  listFind: ofCollection("read", lists.listFind, cost.ofListFind),
+  listMove: ofCollection("add", lists.listMove, cost.ofListTake),
+  evaluate: { ...row("add", evaluate, cost.ofScript), feature: Feature.transactions },
+  evaluateWithoutAdding: { ...row("free", evaluate, cost.ofScript), feature: Feature.transactions },
+  label: { ...row("read", label), feature: Feature.transactions },
+  logRestore: { ...row("add", logRestore, cost.ofGiven), feature: Feature.restoreLog },
+  stage: { ...row("add", staging.stage, cost.ofGiven), feature: Feature.staging },
+  swap: { ...row("add", staging.swap, cost.ofExpire), feature: Feature.staging },
+  lock: marker,
+  unlock: marker,
+  token: marker,
+  atomic: marker,
+  rollback: { ...row("free", keys.rollback), feature: Feature.transactions },
+  watch: { ...row("read", keys.watch, cost.ofKeys), feature: Feature.transactions },
 };
 
 /** Indexed by code. A missing code belongs to a later release, and is rejected during decoding. */
 export const operationTable: readonly (Row | undefined)[] = Object.entries(Code).reduce<(Row | undefined)[]>(
   (all, [name, code]) => {
-    all[code] = { name, ...rows[name as keyof typeof Code] };
+    all[code] = { name, form: layouts[code]!.form, ...rows[name as keyof typeof Code] };
     return all;
   },
   [undefined],
