@@ -364,7 +364,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
       throw new RingcacheError("TTL_INVALID", "touch requires a ttl, such as 60, or 0 for no expiry");
     const { expiry = 0 } = putWith({ ttl }, undefined, "touch", this.#scope.host.runtime);
     const bytes = this.#scope.key(key);
-    const expire = operation(Code.expire, [bytes], { numbers: [expiry] });
+    const expire = operation(Code.expire, [bytes], { expiry });
     const both = atomicBatchOf([expire, ofKey(Code.exists, bytes)]);
     return await this.#scope.execute(both, (results) => (results as readonly Result[])[1] === 1, call);
   }

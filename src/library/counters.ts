@@ -200,7 +200,7 @@ function incrementOperationsOf(
   const { expiry = 0 } = put;
   const create = hasMetadata(put) ? [putOf(key, Buffer.from("0"), { ...put, if: "absent" })] : [];
   const add = operation(Code.add, [key], deltaOf(BigInt(by)));
-  const expire = operation(Code.expire, [key], { numbers: [expiry], flags: ExpireFlag.ifNone });
+  const expire = operation(Code.expire, [key], { expiry, flags: ExpireFlag.ifNone });
   return { parts: expiry === 0 ? [...create, add] : [...create, add, expire], at: create.length };
 }
 

@@ -121,7 +121,7 @@ export async function pull<V>(scope: Scope<V>, name: string, call?: CallOptions)
   checkCall(call, "pull");
   const key = scope.key(name);
   // The delete removes a stale value and voids a running load. The guard keeps it from removing a collection.
-  const ifAbsent = operation(Code.guard, [key], { numbers: [0] });
+  const ifAbsent = operation(Code.guard, [key], { versions: [0] });
   const request = atomicBatchOf([ofKey(Code.getDelete, key), ifAbsent, ofKey(Code.delete, key)]);
   const decoded = (results: Result): V | undefined => {
     const [value] = results as readonly [Result];

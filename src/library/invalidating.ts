@@ -54,15 +54,17 @@ export async function invalidateTag(
       ? handle.facts
       : { partitionCount: defaultNodeConfig.partitions, featureLevel: 0 };
   await scope.host.removing(call, (removal) => {
-    const invalidate = (code: Code, values: readonly Uint8Array[]): Promise<void> =>
-      invalidateAllPartitions(scope, removal, operation(code, [], { flags, values }), call);
+    const invalidate = (part: Operation): Promise<void> =>
+      invalidateAllPartitions(scope, removal, part, call);
     if (supports(featureLevel, Feature.invalidateTags)) {
       const size = Math.min(Math.ceil(lookupsPerChunkMax / partitionCount), tagsPerOperationMax);
-      return inChunks(names, { size, unsent }, (chunk) => invalidate(Code.invalidateTags, chunk));
+      return inChunks(names, { size, unsent }, (tags) =>
+        invalidate(operation(Code.invalidateTags, [], { flags, tags })),
+      );
     }
     const size = Math.ceil(requestsPerChunkMax / partitionCount);
     return inChunks(names, { size, unsent }, (chunk) =>
-      Promise.all(chunk.map((name) => invalidate(Code.invalidate, [name]))),
+      Promise.all(chunk.map((name) => invalidate(operation(Code.invalidate, [], { flags, name })))),
     );
   });
 }
@@ -84,7 +86,7 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
     const message = `clear needs a namespace of less than ${tagBytesMax} bytes, including its parents' names`;
     throw new RingcacheError("OPTION_INVALID", message);
   }
-  return invalidate(operation(Code.invalidate, [], { flags, values: [prefix] }));
+  return invalidate(operation(Code.invalidate, [], { flags, name: prefix }));
 }
 
 /** Sends the invalidation even if a circuit is open, so that it reaches the available partitions. */

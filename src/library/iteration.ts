@@ -95,7 +95,7 @@ async function readValues<V>(
 ): Promise<(V | undefined)[]> {
   const decoded = (result: Result, i = 0): V | undefined =>
     result instanceof Span ? scope.codec.decode(result, keys[i]!.toString("utf8")) : undefined;
-  const limit = operation(Code.limit, [], { numbers: [pageBytes] });
+  const limit = operation(Code.limit, [], { sizeBytes: pageBytes });
   const reads = keys.map((key) => ofKey(Code.get, key));
   const values = await scope.execute(
     atomicBatchOf([limit, ...reads], partition),

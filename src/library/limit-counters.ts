@@ -75,16 +75,17 @@ export class LimitCounters {
   async decrement(subject: string): Promise<void> {
     const key = this.#scope.key(subject);
     const request = atomicBatchOf([
-      operation(Code.add, [key], { numbers: [-1] }),
-      operation(Code.compareAndSet, [key], { values: [minusOne, minusOne], numbers: [expired] }),
+      operation(Code.add, [key], { delta: -1 }),
+      operation(Code.compareAndSet, [key], { expiry: expired, value: minusOne, expected: minusOne }),
     ]);
     await this.#scope.execute(request, (results) => sumOf(subject, (results as readonly Result[])[0]!));
   }
 
   /** Extends the window to `ttlMs` from now. Never shortens it, because concurrent extensions arrive in any order. */
   extend(subject: string, ttlMs: number): Promise<void> {
-    const expiry = { numbers: [fromNow(ttlMs)], flags: ExpireFlag.ifLater };
-    return this.#scope.execute(operation(Code.expire, [this.#scope.key(subject)], expiry), () => {});
+    const key = this.#scope.key(subject);
+    const expire = operation(Code.expire, [key], { expiry: fromNow(ttlMs), flags: ExpireFlag.ifLater });
+    return this.#scope.execute(expire, () => {});
   }
 
   async reset(subject: string): Promise<void> {

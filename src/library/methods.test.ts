@@ -46,7 +46,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
 
   test("get, entry and getMany fail with WRONG_TYPE on a Redis hash", async () => {
     const hash = operation(Code.hashSet, [Buffer.from("hash")], {
-      values: [Buffer.from("f"), Buffer.from("v")],
+      pairs: [Buffer.from("f"), Buffer.from("v")],
     });
     const { node } = await cluster.openDirectClient();
     await new Promise((done) => node.execute(hash, done));

@@ -2,6 +2,7 @@
 import { fromNow } from "../engine/keyspace/expiry.ts";
 import { atomicBatchOf, Code, operation } from "../engine/keyspace/operation.ts";
 import type { Result } from "../engine/keyspace/result.ts";
+import { guardOf } from "../engine/operations/types/entries.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
 import type { EntryRecord } from "./encoding/entry-record.ts";
 import { versionOf } from "./encoding/versions.ts";
@@ -59,13 +60,12 @@ export class SessionBackend {
 
   #touchIfUnchanged({ key, version, untilMs }: Renewal): Promise<boolean> {
     const scope = this.#scope;
-    const keys = [scope.key(key)];
-    const { lsn, since } = versionOf(version);
+    const stored = scope.key(key);
     const ttlMs = Math.max(Math.ceil(untilMs - scope.host.runtime.wallMs()), 1);
     const request = atomicBatchOf([
-      operation(Code.guard, keys, { numbers: [lsn, since] }),
+      guardOf(stored, versionOf(version)),
       // The condition keeps a step of this machine's clock from shortening the session.
-      operation(Code.expire, keys, { numbers: [fromNow(ttlMs)], flags: ExpireFlag.ifLater }),
+      operation(Code.expire, [stored], { expiry: fromNow(ttlMs), flags: ExpireFlag.ifLater }),
     ]);
     return scope.execute(request, (results) => (results as readonly Result[])[0] === 1);
   }

@@ -66,7 +66,7 @@ test("a TTL starts when the owner receives it and survives handovers and failove
         ttl: 600,
       });
     else {
-      const expire = operation(Code.expire, [bytes], { numbers: [fromNow(600_000)] });
+      const expire = operation(Code.expire, [bytes], { expiry: fromNow(600_000) });
       await ask(node, atomicBatchOf([setOf(bytes, bytes), expire]));
     }
   }
@@ -82,7 +82,7 @@ test("a TTL starts when the owner receives it and survives handovers and failove
   const dying = keys.slice(0, 20);
   for (const key of dying) {
     const bytes = Buffer.from(key);
-    await ask(late, operation(Code.expire, [bytes], { numbers: [fromNow(50)] }));
+    await ask(late, operation(Code.expire, [bytes], { expiry: fromNow(50) }));
   }
   for (const key of dying) while ((await ttlMsOf(ahead, key)) !== -1);
 });

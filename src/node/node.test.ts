@@ -98,8 +98,8 @@ test("the expected value of a compare-and-set counts toward the size limit of wa
   });
   const a = await start("a", { onOwn: () => gate });
   const expected = Buffer.alloc(16 * 1024 * 1024);
-  const values = [Buffer.alloc(0), expected];
-  const request = operation(Code.compareAndSet, [Buffer.from("k")], { values, numbers: [0] });
+  const value = Buffer.alloc(0);
+  const request = operation(Code.compareAndSet, [Buffer.from("k")], { expiry: 0, value, expected });
   const codes: string[] = [];
   for (let i = 0; i < 17; i++) a.execute(request, (error) => codes.push(error?.code ?? "done"));
   // 15 of them and their keys fit into 256 MiB.
@@ -123,7 +123,7 @@ test("a new operation is refused until the upgrade is finished, whichever node o
   const node = await start("new");
   await node.ring.waitForPartitions();
   const createIn = (key: string) => {
-    const given = { values: [Buffer.from("v")], numbers: [0] };
+    const given = { expiry: 0, value: Buffer.from("v") };
     return ask(node, atomicBatchOf([operation(Code.compareAndSet, [Buffer.from(key)], given)]));
   };
   const [mine, theirs] = [node, old].map(

@@ -1,10 +1,11 @@
 /** Workers with disks stop first, and a job without one stops last. */
 import { expect, test } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
-import { Code, operation } from "../../src/engine/keyspace/operation.ts";
+import { Code } from "../../src/engine/keyspace/operation.ts";
 import type { Cache } from "../../src/library/cache.ts";
 import { Type } from "../../src/storage/extension.ts";
 import { type App, type AppOptions, Fleet } from "../simulation/fleet.ts";
+import { byPosition } from "../support/node/by-position.ts";
 
 const keys = Array.from({ length: 200 }, (_, i) => `session:${i}`);
 
@@ -114,7 +115,7 @@ test("a large collection returns whole, or not at all if the job has changed it"
   const execute = ({ node }: App, code: Code, key: string, values: string[] = []) =>
     app.sim.settle(
       new Promise((resolve, reject) => {
-        const request = operation(code, [Buffer.from(key)], {
+        const request = byPosition(code, [Buffer.from(key)], {
           flags: code === Code.setAdd ? 0 : Type.set,
           values: values.map((one) => Buffer.from(one)),
         });

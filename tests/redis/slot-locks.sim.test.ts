@@ -179,7 +179,7 @@ test("a batched write doesn't wait for a locked key in the same batch, and each 
   const held = await hold(n3, k2);
   const increment = (key: string) =>
     new Promise((resolve) =>
-      cache.execute(operation(Code.add, [Buffer.from(key)], { numbers: [1] }), (error, sum) =>
+      cache.execute(operation(Code.add, [Buffer.from(key)], { delta: 1 }), (error, sum) =>
         resolve(error ?? sum),
       ),
     );

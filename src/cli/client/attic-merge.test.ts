@@ -46,7 +46,7 @@ afterEach(async () => {
 const set = (key: string, value: string, expiry = 0) => setOf(Buffer.from(key), Buffer.from(value), expiry);
 const del = (key: string) => ofKey(Code.delete, Buffer.from(key));
 const add = (key: string, members: readonly string[]) =>
-  operation(Code.setAdd, [Buffer.from(key)], { values: members.map((member) => Buffer.from(member)) });
+  operation(Code.setAdd, [Buffer.from(key)], { names: members.map((member) => Buffer.from(member)) });
 const numbered = (count: number, bytes: number) =>
   Array.from({ length: count }, (_, i) => String(i).padStart(bytes, "m"));
 const restore = (...args: string[]) => ask(["restore", ...args, "--url", `http://127.0.0.1:${http.port}`]);

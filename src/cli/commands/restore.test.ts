@@ -46,7 +46,7 @@ const set = (name: string, value: string, expiry = 0): Operation =>
   setOf(Buffer.from(name), Buffer.from(value), expiry);
 /** 2 MB in 20 members. */
 const largeSet = Array.from({ length: 20 }, (_, i) =>
-  operation(Code.setAdd, [key], { values: [Buffer.alloc(100_000, i)] }),
+  operation(Code.setAdd, [key], { names: [Buffer.alloc(100_000, i)] }),
 );
 const restore = (...args: string[]): ReturnType<typeof ask> =>
   ask(["restore", ...args, "--json", "--url", `http://127.0.0.1:${http.port}`]);

@@ -1,12 +1,3 @@
-/**
- * The arguments that follow each operation's keys. Their order is the wire order, so it must never change.
- *
- * A `number` is an f64 and a `value` a byte string. A field with `?` may be absent, and one with `[]` takes all
- * further numbers or values. `flags` default to 0. For every `expiry`, see `engine/keyspace/expiry.ts`.
- *
- *     const request = operation(Code.getRange, [key], { first: 0, last: -1 });
- *     const last = request.numbers[At.getRange.last];
- */
 import { type Fields, layoutOf, type Positions, positionsOf } from "./layout.ts";
 
 const flags = "flags";

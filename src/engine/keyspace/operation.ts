@@ -3,10 +3,11 @@
  * operation table ({@link file://../operations/table.ts}) defines what each one does.
  */
 
-import { type Key, keyOf, type Span, spanOf } from "../../storage/span.ts";
+import { invariant } from "../../base/invariant.ts";
+import { Key, keyOf, Span, spanOf } from "../../storage/span.ts";
 import type { Kind } from "../../telemetry/metrics/operations.ts";
-import { operationFields } from "../arguments/fields.ts";
-import { type Layout, layoutOf } from "../arguments/layout.ts";
+import { type OperationFields, operationFields } from "../arguments/fields.ts";
+import { type Arguments, type Bytes, type Layout, layoutOf } from "../arguments/layout.ts";
 
 /** Operation codes. They are sent over the wire, so they must never change. */
 export const Code = {
@@ -160,6 +161,21 @@ export const Code = {
 } as const;
 export type Code = (typeof Code)[keyof typeof Code];
 
+type Name = keyof typeof Code;
+export type CodeOf<N extends Name> = (typeof Code)[N];
+
+/** The named arguments of an operation. With a union of codes, they must suit each one. */
+export type ArgumentsOf<C extends Code> = {
+  [N in Name]: CodeOf<N> extends C ? (given: Arguments<OperationFields[N]>) => void : never;
+}[Name] extends (given: infer Given) => void
+  ? Given
+  : never;
+
+/** The operations that require no arguments besides their keys. */
+export type PlainCode = {
+  [N in Name]: Record<never, never> extends Arguments<OperationFields[N]> ? CodeOf<N> : never;
+}[Name];
+
 /** Indexed by code. */
 export const layouts: readonly (Layout | undefined)[] = Object.entries(Code).reduce<Layout[]>(
   (all, [name, code]) => {
@@ -179,7 +195,7 @@ export interface Operation {
   readonly code: Code;
   /** All keys belong to one partition. Each has 1 to `keySizeBytesMax` bytes, plus its database's prefix. */
   readonly keys: readonly Key[];
-  /** Byte string arguments. */
+  /** The byte string and the numeric arguments. Index them with `At`: see `engine/arguments/fields.ts`. */
   readonly values: readonly Span[];
   readonly numbers: readonly number[];
   /** Bits for conditions and options. Their meaning depends on the code. */
@@ -203,26 +219,70 @@ export interface AtomicBatch {
 /** The unit of work that a partition executes. */
 export type Request = Operation | AtomicBatch;
 
-export interface OperationArguments {
-  readonly values?: readonly Uint8Array[];
-  readonly numbers?: readonly number[];
-  readonly flags?: number;
-}
-
 const noSpans: readonly Span[] = [];
 const noNumbers: readonly number[] = [];
 
-export function operation(
-  code: Code,
-  keys: readonly Uint8Array[],
-  given: OperationArguments = {},
-): Operation {
-  const { values, numbers = noNumbers, flags = 0 } = given;
-  return { code, keys: keys.map(keyOf), values: values?.map(spanOf) ?? noSpans, numbers, flags };
+type Given = Readonly<Record<string, unknown>>;
+const noArguments: Given = {};
+
+/** Builds an operation from the fields that `engine/arguments/fields.ts` declares for it. */
+export function operation(code: PlainCode, keys: readonly (Uint8Array | Key)[]): Operation;
+export function operation<C extends Code>(
+  code: C,
+  keys: readonly (Uint8Array | Key)[],
+  given: ArgumentsOf<C>,
+): Operation;
+export function operation(code: Code, keys: readonly (Uint8Array | Key)[], given = noArguments): Operation {
+  const { numbers, values } = layouts[code]!;
+  return {
+    code,
+    keys: keys.map(asKey),
+    values: values.length === 0 ? noSpans : valuesOf(values, given),
+    numbers: numbers.length === 0 ? noNumbers : numbersOf(numbers, given),
+    flags: (given.flags as number | undefined) ?? 0,
+  };
+}
+
+const afterGap = "an operation's field follows an absent one";
+
+/** Separate from {@link valuesOf}, because an array that is allocated where spans are would box its numbers. */
+function numbersOf(names: readonly string[], given: Given): readonly number[] {
+  const numbers = new Array<number>(names.length);
+  let count = 0;
+  for (let i = 0; i < names.length; i++) {
+    const field = given[names[i]!] as number | readonly number[] | undefined;
+    if (typeof field === "number") {
+      invariant(count === i, afterGap);
+      numbers[count++] = field;
+    } else if (field !== undefined) for (const number of field) numbers[count++] = number;
+  }
+  return count < numbers.length ? numbers.slice(0, count) : numbers;
+}
+
+function valuesOf(names: readonly string[], given: Given): readonly Span[] {
+  const values = new Array<Span>(names.length);
+  let count = 0;
+  for (let i = 0; i < names.length; i++) {
+    const field = given[names[i]!] as Bytes | Bytes[] | undefined;
+    if (Array.isArray(field)) for (const bytes of field) values[count++] = asSpan(bytes);
+    else if (field !== undefined) {
+      invariant(count === i, afterGap);
+      values[count++] = asSpan(field);
+    }
+  }
+  return count < values.length ? values.slice(0, count) : values;
+}
+
+function asKey(key: Uint8Array | Key): Key {
+  return key instanceof Key ? key : keyOf(key);
+}
+
+function asSpan(bytes: Bytes): Span {
+  return bytes instanceof Span ? bytes : spanOf(bytes);
 }
 
 /** An operation whose only argument is a key. */
-export function ofKey(code: Code, key: Uint8Array): Operation {
+export function ofKey(code: PlainCode, key: Uint8Array): Operation {
   return { code, keys: [keyOf(key)], values: noSpans, numbers: noNumbers, flags: 0 };
 }
 
@@ -230,7 +290,7 @@ export function getOf(key: Key): Operation {
   return { code: Code.get, keys: [key], values: noSpans, numbers: noNumbers, flags: 0 };
 }
 
-/** `expiry`: see `expiry.ts`; 0: never. */
+/** Like {@link operation}, without looking up fields by name. `expiry`: see `expiry.ts`; 0: never. */
 export function setOf(key: Uint8Array, value: Uint8Array, expiry = 0, flags = 0): Operation {
   return { code: Code.set, keys: [keyOf(key)], values: [spanOf(value)], numbers: [expiry], flags };
 }

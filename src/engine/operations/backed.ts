@@ -7,6 +7,7 @@ import { backedNameOf } from "../../storage/databases.ts";
 import { Flag, givenFlags, noExtension } from "../../storage/extension.ts";
 import { smallIntegerAt } from "../../storage/integer.ts";
 import { type Key, keyOf, type Span, spanOf } from "../../storage/span.ts";
+import { At } from "../arguments/fields.ts";
 import { type Entry, flaggedBytes } from "../keyspace/entry.ts";
 import { expiryAt } from "../keyspace/expiry.ts";
 import { nameOf } from "../keyspace/key-name.ts";
@@ -72,11 +73,14 @@ function storeUnsaved(
 }
 
 const put: Execute = (space, { keys, values, numbers, flags }) => {
-  const [, , , plainBytes, given, since, lsn] = numbers as readonly number[];
+  const plainBytes = numbers[At.putUnsaved.plainBytes]!;
+  const entryFlags = numbers[At.putUnsaved.entryFlags]!;
+  const since = numbers[At.putUnsaved.since]!;
+  const lsn = numbers[At.putUnsaved.lsn]!;
   const before = space.peekAny(keys[0]!);
-  const isUnchanged = before?.isStale === false && before.writtenAt === lsn! + space.carriedLsns(since!);
+  const isUnchanged = before?.isStale === false && before.writtenAt === lsn + space.carriedLsns(since);
   if ((flags & PutFlag.ifVersion) !== 0 && !isUnchanged) return [0, 0, 0];
-  return storeUnsaved(space, keys[0]!, before, values[0]!.buffer, given, plainBytes);
+  return storeUnsaved(space, keys[0]!, before, values[At.putUnsaved.value]!.buffer, entryFlags, plainBytes);
 };
 
 const conditionalPut = inTurn(put);
@@ -86,7 +90,7 @@ export const putUnsaved: Execute = (space, request) =>
   ((request.flags & PutFlag.ifVersion) === 0 ? put : conditionalPut)(space, request);
 
 /**
- * Adds its number to a loaded entry that has decimal digits or no value. The result is that of {@link putUnsaved}, followed by the
+ * Adds `delta` to a loaded entry that has decimal digits or no value. The result is that of {@link putUnsaved}, followed by the
  * sum. In any other case, and while updates take turns, it stores nothing, and the caller uses an update.
  */
 export const addUnsaved: Execute = (space, { keys, numbers }) => {
@@ -95,7 +99,8 @@ export const addUnsaved: Execute = (space, { keys, numbers }) => {
   const hasTurn = !space.turns.isEmpty && space.turns.holderOf(nameOf(key)) !== 0;
   if (before === undefined || before.isStale || before.isOpaque || hasTurn) return [0, 0, 0];
   const { stored } = before;
-  const sum = (isNegative(before) ? 0 : smallIntegerAt(stored, 0, stored.length)) + numbers[0]!;
+  const sum =
+    (isNegative(before) ? 0 : smallIntegerAt(stored, 0, stored.length)) + numbers[At.addUnsaved.delta]!;
   if (!Number.isSafeInteger(sum)) return [0, 0, 0];
   return [...storeUnsaved(space, key, before, Buffer.from(`${sum}`)), sum];
 };
@@ -127,17 +132,21 @@ export interface ClaimedPage {
 
 /** With `isForced`, the page also has the entries that others have claimed. */
 export function claimOf(name: Buffer, cursor: ClaimCursor, count: number, isForced: boolean): AtomicBatch {
-  const numbers = [cursor.ownershipEpoch, cursor.after, cursor.upTo, count];
-  const claim = operation(Code.claimUnsaved, [], { flags: Number(isForced), numbers, values: [name] });
+  const { ownershipEpoch, after, upTo } = cursor;
+  const flags = Number(isForced);
+  const claim = operation(Code.claimUnsaved, [], { flags, ownershipEpoch, after, upTo, count, name });
   return atomicBatchOf([claim], cursor.partition);
 }
 
 /** It has no key, so its reply waits until all writes of the partition are committed. */
 export const claimUnsaved: Execute = (space, { numbers, values, flags }) => {
   const { unsaved } = space.store;
-  const [ownershipEpoch, after, upTo, count] = numbers as readonly [number, number, number, number];
+  const ownershipEpoch = numbers[At.claimUnsaved.ownershipEpoch]!;
+  const after = numbers[At.claimUnsaved.after]!;
+  const upTo = numbers[At.claimUnsaved.upTo]!;
+  const count = numbers[At.claimUnsaved.count]!;
   const [from, to] = ownershipEpoch === space.ownershipEpoch ? [after, upTo] : [0, unsaved.lastOrder];
-  const list = unsaved.lists.get(values[0]!.latin1);
+  const list = unsaved.lists.get(values[At.claimUnsaved.name]!.latin1);
   const entries: Result[] = [];
   let [sizeBytes, skipped, next] = [0, 0, 0];
   for (const [name, listing] of list?.listings ?? []) {
@@ -188,13 +197,15 @@ export function claimedPageOf(results: Result, partition: number): ClaimedPage {
 
 /** `expiry` is that of the saved entry. */
 export function markSavedOf(key: Uint8Array, { since, lsn }: Version, expiry: number): Operation {
-  return operation(Code.markSaved, [key], { numbers: [since, lsn, expiry] });
+  return operation(Code.markSaved, [key], { since, lsn, expiry });
 }
 
 /** Returns 1 if the entry was unsaved and had that version. */
 export const markSaved: Execute = (space, { keys, numbers }) => {
   const key = keys[0]!;
-  const [since, lsn, expiry] = numbers as readonly [number, number, number];
+  const since = numbers[At.markSaved.since]!;
+  const lsn = numbers[At.markSaved.lsn]!;
+  const expiry = numbers[At.markSaved.expiry]!;
   const entry = space.peekAny(key);
   if (!isUnsaved(entry)) return 0;
   const { extension, flags, stored, isStale } = entry;
@@ -215,7 +226,7 @@ export const markSaved: Execute = (space, { keys, numbers }) => {
 };
 
 export function markFailedOf(key: Uint8Array, message: string): Operation {
-  return operation(Code.markFailed, [key], { values: [Buffer.from(message)] });
+  return operation(Code.markFailed, [key], { message: Buffer.from(message) });
 }
 
 /** Records why an entry could not be saved, for the status. */
@@ -223,7 +234,10 @@ export const markFailed: Execute = (space, { keys, values }) => {
   const [list, name] = [listOf(space, keys[0]!), keys[0]!.latin1];
   if (list?.listings.has(name) !== true) return 0;
   list.errors.delete(name);
-  list.errors.set(name, { message: values[0]!.buffer.toString(), atMs: Math.floor(space.nowMs) });
+  list.errors.set(name, {
+    message: values[At.markFailed.message]!.buffer.toString(),
+    atMs: Math.floor(space.nowMs),
+  });
   return 1;
 };
 

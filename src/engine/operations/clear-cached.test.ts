@@ -23,7 +23,7 @@ function clear(store: PartitionStore, prefixes: string[]): void {
     space.begin(1, 2 + i, false);
     execute(
       space,
-      operation(Code.invalidate, [], { flags: Invalidation.clearCached, values: [Buffer.from(prefix)] }),
+      operation(Code.invalidate, [], { flags: Invalidation.clearCached, name: Buffer.from(prefix) }),
     );
   }
 }

@@ -1,6 +1,7 @@
 /** The wire encoding of an atomic batch's operations. All integers are big-endian. */
 import { unknownRequest } from "../../peers/framing/frames.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
+import { At } from "../arguments/fields.ts";
 import { Code, type Operation } from "../keyspace/operation.ts";
 import { operationTable } from "./table.ts";
 import { asTime } from "./types/keys.ts";
@@ -80,7 +81,7 @@ function countOf({ numbers, values }: Operation, form: string): number {
 }
 
 function deltaSpan({ numbers, values }: Operation): Span {
-  return values[0] ?? new Span().of(integerBytes(BigInt(numbers[0]!)));
+  return values[At.add.largeDelta] ?? new Span().of(integerBytes(BigInt(numbers[At.add.delta]!)));
 }
 
 function putSpan(bytes: Buffer, at: number, span: Span): number {
@@ -132,9 +133,9 @@ function fromArguments(code: Code, keys: Key[], args: readonly Span[]): Operatio
     else if (letter === "n") numbers.push(arg.buffer.readDoubleBE(0));
     else if (letter === "f" || letter === "o") flags = arg.buffer.readUInt8(0);
     else {
-      const given = deltaOf(arg.buffer.readBigInt64BE(0));
-      numbers.push(given.numbers[0]!);
-      if (given.values !== undefined) values.push(arg);
+      const { delta, largeDelta } = deltaOf(arg.buffer.readBigInt64BE(0));
+      numbers.push(delta);
+      if (largeDelta !== undefined) values.push(arg);
     }
   }
   return { code, keys, values, numbers, flags };

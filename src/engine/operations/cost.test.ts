@@ -1,5 +1,10 @@
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
+import {
+  byPosition,
+  deltaByPosition,
+  type OperationArguments,
+} from "../../../tests/support/node/by-position.ts";
 import { orphansIn } from "../../../tests/support/node/orphans.ts";
 import { PartitionPair } from "../../../tests/support/node/partition-pair.ts";
 import { testStores } from "../../../tests/support/node/stores.ts";
@@ -9,21 +14,13 @@ import { encodeEffects } from "../keyspace/effects.ts";
 import { fragmentation } from "../keyspace/fragments.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
 import { valueSizeBytesMax } from "../keyspace/limits.ts";
-import {
-  atomicBatchOf,
-  Code,
-  type Operation,
-  type OperationArguments,
-  ofKey,
-  operation,
-  setOf,
-} from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../keyspace/operation.ts";
 import { putResult, type Result, resultSizeBytes } from "../keyspace/result.ts";
 import { encodeAccess } from "./bitmaps/bit-fields.ts";
 import { atomicBatchSizeBytesMax, costOf, execute, fits } from "./execute.ts";
 import { updatesOf } from "./hyperloglog/registers.ts";
 import { putOf } from "./types/entries.ts";
-import { deltaOf, SetFlag } from "./types/strings.ts";
+import { SetFlag } from "./types/strings.ts";
 
 const nowMs = 1_000;
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
@@ -61,7 +58,7 @@ function any(
   given: fc.Arbitrary<OperationArguments> = fc.constant({}),
 ): fc.Arbitrary<Operation> {
   const named = fc.array(key, { minLength: keys, maxLength: keys });
-  return fc.tuple(named, given).map(([bytes, what]) => operation(code, bytes, what));
+  return fc.tuple(named, given).map(([bytes, what]) => byPosition(code, bytes, what));
 }
 
 const values = fc.array(value, { minLength: 1, maxLength: 1 });
@@ -82,7 +79,7 @@ const anyOperation = fc.oneof(
   any(Code.length, 1),
   any(Code.getRange, 1, fc.record({ numbers: numbers(place, place) })),
   any(Code.setRange, 1, fc.record({ numbers: numbers(fc.nat(2_500)), values })),
-  any(Code.add, 1, fc.bigInt(-(10n ** 17n), 10n ** 17n).map(deltaOf)),
+  any(Code.add, 1, fc.bigInt(-(10n ** 17n), 10n ** 17n).map(deltaByPosition)),
   any(
     Code.addFloat,
     1,
@@ -257,6 +254,6 @@ test("the largest value with the longest key fits in a request, but a batch larg
   expect(fits(get, store, nowMs)).toBe(true);
   const times = Math.ceil(atomicBatchSizeBytesMax / valueSizeBytesMax) + 1;
   expect(fits(atomicBatchOf(new Array<Operation>(times).fill(get)), store, nowMs)).toBe(false);
-  const append = operation(Code.append, [bytes("n")], { values: [largest.subarray(0, 1_000_000)] });
+  const append = byPosition(Code.append, [bytes("n")], { values: [largest.subarray(0, 1_000_000)] });
   expect(fits(atomicBatchOf(new Array<Operation>(16).fill(append)), store, nowMs)).toBe(false);
 });

@@ -3,10 +3,11 @@
 import { Flag, tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key, Span } from "../../storage/span.ts";
+import { At } from "../arguments/fields.ts";
 import { fragmentation, fragmentOf, fragmentsOf, headUnder, numberOf } from "../keyspace/fragments.ts";
 import { nameOf } from "../keyspace/key-name.ts";
 import { valueSizeBytesMax } from "../keyspace/limits.ts";
-import type { Operation } from "../keyspace/operation.ts";
+import { Code, type Operation } from "../keyspace/operation.ts";
 import { answerBytesMax, answerMembersMax, storedBytesMax } from "../keyspace/packed.ts";
 import { endOfWrites } from "./bitmaps/bit-fields.ts";
 import { scannedBytesMax } from "./bitmaps/bit-ranges.ts";
@@ -144,8 +145,9 @@ export const ofKeys: Cost = (lengths, { keys }) => {
 /** A count writes its key at most twice, and one of the writes may set its expiry. */
 export const ofCount: Cost = (lengths, operation) =>
   ofKeys(lengths, operation) + ofExpire(lengths, operation);
-export const ofDescription: Cost = (_, { numbers }) => tagsMax * (headerBytes + tagBytesMax) + numbers[0]!;
-export const ofGiven: Cost = (_, { values }) => headerBytes + values[0]!.length;
+export const ofDescription: Cost = (_, { numbers }) =>
+  tagsMax * (headerBytes + tagBytesMax) + numbers[At.describe.valueBytes]!;
+export const ofGiven: Cost = (_, { values }) => values.reduce((sum, { length }) => sum + length, headerBytes);
 export const ofFound: Cost = () => foundBytesMax;
 
 export const ofExpire: Cost = (lengths, { keys }) =>
@@ -162,14 +164,15 @@ export const ofGetDelete: Cost = (lengths, { keys }) => {
 export const ofSet: Cost = (lengths, { keys, values, flags }) => {
   const before = flags === 0 ? 0 : lengths.of(keys[0]!);
   const mayStay = (flags & (SetFlag.ifAbsent | SetFlag.ifPresent)) !== 0;
-  const after = mayStay ? Math.max(before, values[0]!.length) : values[0]!.length;
+  const { length } = values[At.set.value]!;
+  const after = mayStay ? Math.max(before, length) : length;
   return lengths.change(keys[0]!, after) + ((flags & SetFlag.get) === 0 ? 0 : before);
 };
 
 /** The existing value may stay. All members are validated, which takes far longer than copying them. */
 export const ofRestore: Cost = (lengths, { keys, values }) => {
-  const { length } = values[0]!;
-  const work = isDumpOfString(values[0]!) ? 0 : restoreWork * length;
+  const { length } = values[At.restore.payload]!;
+  const work = isDumpOfString(values[At.restore.payload]!) ? 0 : restoreWork * length;
   return work + lengths.change(keys[0]!, Math.max(lengths.of(keys[0]!), length));
 };
 
@@ -186,25 +189,27 @@ export const ofFind: Cost = (lengths, { keys }) =>
 
 /** The value stays if it isn't the expected one. */
 export const ofCompareAndSet: Cost = (lengths, { keys, values }) =>
-  lengths.change(keys[0]!, Math.max(lengths.of(keys[0]!), values[0]!.length));
+  lengths.change(keys[0]!, Math.max(lengths.of(keys[0]!), values[At.compareAndSet.value]!.length));
 
 export const ofAppend: Cost = (lengths, { keys, values }) => {
-  const length = lengths.of(keys[0]!) + values[0]!.length;
+  const length = lengths.of(keys[0]!) + values[At.append.value]!.length;
   return lengths.change(keys[0]!, Math.min(length, valueSizeBytesMax));
 };
 
 export const ofGetRange: Cost = (lengths, { keys, numbers }) => {
   const length = lengths.of(keys[0]!);
-  const [first, last] = [numbers[0]!, numbers[1]!];
+  const first = numbers[At.getRange.first]!;
+  const last = numbers[At.getRange.last]!;
   // With a negative start and a non-negative end, a shorter value may return more bytes.
   if (first < 0 && last >= 0) return Math.min(length, -first, last + 1);
-  const { from, to } = rangeOf(length, numbers);
+  const { from, to } = rangeOf(length, first, last);
   return to - from;
 };
 
 export const ofSetRange: Cost = (lengths, { keys, values, numbers }) => {
-  const end = numbers[0]! + values[0]!.length;
-  const isRefused = values[0]!.length === 0 || end > valueSizeBytesMax;
+  const { length } = values[At.setRange.value]!;
+  const end = numbers[At.setRange.offset]! + length;
+  const isRefused = length === 0 || end > valueSizeBytesMax;
   // An entry's extension stays in front of the value and adds to its length.
   return isRefused
     ? 0
@@ -264,7 +269,7 @@ export const ofMemberPage: Cost = (lengths, { keys }) =>
   Math.min(lengths.ofWhole(keys[0]!), storedBytesMax + valueSizeBytesMax);
 
 export const ofRandomMembers: Cost = (lengths, { keys, numbers }) =>
-  repeated(lengths.ofWhole(keys[0]!), -numbers[0]!);
+  repeated(lengths.ofWhole(keys[0]!), -numbers[At.randomMembers.count]!);
 
 function repeated(sizeBytes: number, times: number): number {
   const repeatedBytes = times <= 1 ? 0 : times * (sizeBytes + 16);
@@ -309,15 +314,15 @@ export const ofListChange: Cost = (lengths, { keys, values }) => {
 
 /** The removal may affect scattered elements or many whole fragments. */
 export const ofListCut: Cost = (lengths, operation) => {
-  const { keys, values, numbers } = operation;
-  const removedMax = Math.min(Math.abs(numbers[0]!) || touchedMax, touchedMax);
-  const changes = values.length === 0 ? 0 : Math.min(lengths.ofWhole(keys[0]!), removedMax);
+  const { code, keys, numbers } = operation;
+  const removedMax = code === Code.listRemove ? Math.abs(numbers[At.listRemove.count]!) || touchedMax : 0;
+  const changes = Math.min(lengths.ofWhole(keys[0]!), removedMax, touchedMax);
   return ofListChange(lengths, operation) + 2 * (headerBytes * changes + lengths.ofFragments(keys[0]!));
 };
 
 /** Elements are taken from the first existing list. A move takes one element. */
 export const ofListTake: Cost = (lengths, operation) => {
-  const [count = 1] = operation.numbers;
+  const count = operation.code === Code.listMove ? 1 : operation.numbers[At.listTake.count]!;
   let takenBytes = 0;
   let sizeBytes = 0;
   for (const key of operation.keys) {

@@ -53,7 +53,7 @@ test("the counters of each database match its entries, also after a replica sync
     fc
       .tuple(anyKey, fc.constantFrom(1, 20_000), expiry)
       .map(([k, size, at]) => setOf(k, Buffer.alloc(size), at)),
-    fc.tuple(anyKey, expiry).map(([k, at]) => operation(Code.expire, [k], { numbers: [at] })),
+    fc.tuple(anyKey, expiry).map(([k, at]) => operation(Code.expire, [k], { expiry: at })),
     fc.tuple(anyKey, anyKey).map((keys) => operation(Code.move, keys)),
     anyKey.map((k) => ofKey(Code.delete, k)),
   );
@@ -86,15 +86,15 @@ test.each([
 ])("flushing database %i frees its fragments and keeps those of database %i", (flushed, other) => {
   const { store, run } = partition();
   const values = Array.from({ length: 2_000 }, (_, i) => Buffer.from(`member ${i}`));
-  run(operation(Code.setAdd, [key(other)], { values }));
+  run(operation(Code.setAdd, [key(other)], { names: values }));
   const { fragments } = store;
   expect(fragments).toBeGreaterThan(1);
-  run(operation(Code.setAdd, [key(flushed)], { values }));
+  run(operation(Code.setAdd, [key(flushed)], { names: values }));
   run(clearOf(flushed, Feature.databases));
   expect([run(sizeOf(flushed)), run(sizeOf(other))]).toEqual([0, 1]);
   freeInvalidated(store, 3, 1);
   expect([store.fragments, orphansIn(store)]).toEqual([fragments, 0]);
-  expect(run(operation(Code.hasMembers, [key(other)], { flags: Type.set, values }))).toEqual(
+  expect(run(operation(Code.hasMembers, [key(other)], { flags: Type.set, names: values }))).toEqual(
     values.map(() => 1),
   );
   run(clearAll);
@@ -105,7 +105,7 @@ test.each([
 test("too many cleared namespaces empty only database 0", () => {
   const { run } = partition();
   const clear = (name: string): Result =>
-    run(operation(Code.invalidate, [], { flags: Invalidation.clear, values: [Buffer.from(name)] }));
+    run(operation(Code.invalidate, [], { flags: Invalidation.clear, name: Buffer.from(name) }));
   for (const database of [0, 1]) run(setOf(key(database), Buffer.from("v")));
   for (let i = 0; i <= invalidationsMax; i++) {
     run(setOf(Buffer.from(`${i}:key`), Buffer.from("v")));

@@ -9,6 +9,7 @@ import { isBackedKey } from "../../storage/databases.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
+import { At } from "../arguments/fields.ts";
 import { fragmentsOf, headUnder, isReserved } from "../keyspace/fragments.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import {
@@ -96,7 +97,7 @@ function executeAtomicBatch(space: Keyspace, batch: AtomicBatch): Result[] {
   const savepoint = batch.parts[0]?.code === Code.atomic ? new Savepoint(space) : undefined;
   let leftBytes = Number.POSITIVE_INFINITY;
   for (const part of batch.parts) {
-    if (part.code === Code.limit) leftBytes = part.numbers[0]!;
+    if (part.code === Code.limit) leftBytes = part.numbers[At.limit.sizeBytes]!;
     else if (leftBytes !== Number.POSITIVE_INFINITY) {
       leftBytes -= costOf([part], space.store, space.nowMs);
       if (leftBytes < 0) break;
@@ -152,7 +153,7 @@ export function costOf(parts: readonly Operation[], store: PartitionStore, nowMs
   const lengths = new Lengths(store, nowMs);
   let sizeBytes = 0;
   for (const part of parts) {
-    if (part.code === Code.limit) return sizeBytes + part.numbers[0]!;
+    if (part.code === Code.limit) return sizeBytes + part.numbers[At.limit.sizeBytes]!;
     sizeBytes += headerBytes + (operationTable[part.code]?.cost(lengths, part) ?? 0);
     if (sizeBytes > atomicBatchSizeBytesMax) break;
     if (part.code !== Code.setBitFields && mayChange(part)) lengths.hasOnlySetBits = false;

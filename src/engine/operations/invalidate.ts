@@ -10,6 +10,7 @@ import { tagBytesMax } from "../../storage/extension.ts";
 import { clearKinds, Invalidation } from "../../storage/invalidations.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key, Span } from "../../storage/span.ts";
+import { At } from "../arguments/fields.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import { atomicBatchCode, Code, type Operation, operation, type Request } from "../keyspace/operation.ts";
 import type { Failure } from "../keyspace/result.ts";
@@ -37,12 +38,12 @@ export function invalidationIn(given: Request): Operation | undefined {
 export function inPartitionsOf(partitions: readonly number[]): Operation {
   const bitmap = Buffer.alloc((partitions.at(-1)! >> 3) + 1);
   for (const partition of partitions) bitmap[partition >> 3]! |= 1 << (partition & 7);
-  return operation(Code.inPartitions, [], { values: [bitmap] });
+  return operation(Code.inPartitions, [], { bitmap });
 }
 
 /** Decodes {@link inPartitionsOf}. */
 export function partitionsIn({ values }: Operation): number[] {
-  const { bytes, from, length } = values[0]!;
+  const { bytes, from, length } = values[At.inPartitions.bitmap]!;
   const partitions: number[] = [];
   for (let i = 0; i < length; i++) {
     for (let bits = bytes[from + i]!; bits !== 0; bits &= bits - 1)
@@ -57,18 +58,17 @@ export function mayMatch(store: PartitionStore, isWatched: boolean, { values, fl
     if (store.sizeWithFlags === 0) return false;
     return isWatched || values.some((tag) => store.mayHaveTag(tag));
   }
-  if (isWatched) return store.size > 0 || values.length > 1;
-  return flags === Invalidation.clearDatabase ? store.size > 0 : store.mayHavePrefix(values[0]!);
+  if (isWatched) return store.size > 0 || values.length > At.invalidate.isReported;
+  return flags === Invalidation.clearDatabase
+    ? store.size > 0
+    : store.mayHavePrefix(values[At.invalidate.name]!);
 }
 
-/**
- * Value: a tag, a database, or a key prefix (empty for all keys). Flags: an {@link Invalidation}. With a second value, which
- * needs `Feature.losslessWatches`, watchers are told of a clear even if the partition is empty.
- */
+/** Flags: an {@link Invalidation}. `isReported` needs `Feature.losslessWatches`. */
 export const invalidate: Execute = (space, request) => {
   const { values, flags } = request;
   if (!clearKinds.includes(flags)) return invalidateTags(space, request);
-  const name = values[0]!.buffer;
+  const name = values[At.invalidate.name]!.buffer;
   if (name.length > tagBytesMax) return invalidName;
   if (space.changes > 0) return followsWrite;
   const { isWatched, loads, store } = space;
@@ -82,7 +82,7 @@ export const invalidate: Execute = (space, request) => {
   return 1;
 };
 
-/** Values: the tags. Flags: `Invalidation.deleteTag` or `expireTag`. */
+/** Flags: `Invalidation.deleteTag` or `expireTag`. */
 export const invalidateTags: Execute = (space, { values, flags }) => {
   if (flags !== Invalidation.deleteTag && flags !== Invalidation.expireTag) return invalidName;
   if (!values.every(isTag)) return invalidName;

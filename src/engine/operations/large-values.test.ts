@@ -1,9 +1,14 @@
 import { expect, test, vi } from "vitest";
+import {
+  byPosition,
+  deltaByPosition,
+  type OperationArguments,
+} from "../../../tests/support/node/by-position.ts";
 import { testStores } from "../../../tests/support/node/stores.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
-import { atomicBatchOf, Code, type OperationArguments, operation } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code } from "../keyspace/operation.ts";
 import { execute } from "./execute.ts";
-import { deltaOf, SetFlag } from "./types/strings.ts";
+import { SetFlag } from "./types/strings.ts";
 
 const valueBytes = 1024 * 1024;
 const large = Buffer.from("large");
@@ -28,13 +33,13 @@ test("an operation reassembles only the part of a large value that it returns", 
     [Code.set, { ...value("v"), flags: SetFlag.ifAbsent }],
     [Code.setAll, value("v")],
     [Code.compareAndSet, { values: [Buffer.from("new"), Buffer.from("old")], numbers: [0] }],
-    [Code.add, deltaOf(1n)],
-    [Code.add, deltaOf(10n ** 17n)],
+    [Code.add, deltaByPosition(1n)],
+    [Code.add, deltaByPosition(10n ** 17n)],
     [Code.addFloat, value("1.5")],
   ];
-  for (const [code, given] of ofLarge) execute(space, atomicBatchOf([operation(code, [large], given)]));
-  execute(space, operation(Code.scan, [], { numbers: [0, 100], values: [Buffer.from("*")] }));
-  execute(space, operation(Code.randomKey, [], { numbers: [0] }));
+  for (const [code, given] of ofLarge) execute(space, atomicBatchOf([byPosition(code, [large], given)]));
+  execute(space, byPosition(Code.scan, [], { numbers: [0, 100], values: [Buffer.from("*")] }));
+  execute(space, byPosition(Code.randomKey, [], { numbers: [0] }));
   const gathered = parts.mock.calls.reduce((sum, [, first, end]) => sum + end - first, 0);
   expect(gathered).toBeLessThanOrEqual(10);
   expect(store.valueLength(large, 0)).toBe(valueBytes);

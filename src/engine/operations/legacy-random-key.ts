@@ -1,6 +1,7 @@
 /** The operation with which releases before 0.3.0 execute RANDOMKEY. */
 import { cursorEnd } from "../../storage/key-index.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
+import { At } from "../arguments/fields.ts";
 import { fragmentPagesMax } from "./types/keys.ts";
 import type { Execute } from "./types/strings.ts";
 
@@ -8,11 +9,11 @@ const randomPageEntries = 64;
 const randomPagesMax = 16;
 
 /**
- * Number: a position in hash order, from 0 to 1. Returns a key near it. Returns null if there are no keys, or
- * if very many consecutive ones have expired and await removal.
+ * Returns a key near the position. Returns null if there are no keys, or if very many consecutive ones have
+ * expired and await removal.
  */
 export const randomKey: Execute = (space, { numbers }) => {
-  const start = Math.floor(numbers[0]! * cursorEnd);
+  const start = Math.floor(numbers[At.randomKey.position]! * cursorEnd);
   let found: Span | null = null;
   const pagesMax = space.store.fragments === 0 ? randomPagesMax : randomPagesMax * fragmentPagesMax;
   for (const from of [start, 0]) {

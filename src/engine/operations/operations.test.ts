@@ -2,6 +2,7 @@ import { throws } from "node:assert/strict";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { plain } from "../../../tests/support/node/ask.ts";
+import { byPosition, deltaByPosition } from "../../../tests/support/node/by-position.ts";
 import {
   encodedOperations as encoded,
   encodedResult,
@@ -10,14 +11,14 @@ import {
 import { DedupRecords } from "../../node/partition/deduplication.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { Span } from "../../storage/span.ts";
-import { atomicBatchOf, Code, type Operation, ofKey, operation, setOf } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../keyspace/operation.ts";
 import { decodeResult, type Result } from "../keyspace/result.ts";
 import { decodeOperations, operationsSizeBytes, putOperations } from "./codec.ts";
 import { mayAdd, mayChange } from "./execute.ts";
 import { newestRedisFeature, operationTable } from "./table.ts";
 import { addDecimals } from "./types/decimal.ts";
 import { ExpireFlag } from "./types/keys.ts";
-import { deltaOf, SetFlag } from "./types/strings.ts";
+import { SetFlag } from "./types/strings.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 
@@ -30,8 +31,8 @@ describe("string operations", () => {
       pair.run(...parts);
       return pair.effectBytes;
     };
-    const append = operation(Code.append, [bytes("k")], { values: [bytes("+")] });
-    const setRange = operation(Code.setRange, [bytes("k")], { numbers: [500], values: [bytes("-")] });
+    const append = byPosition(Code.append, [bytes("k")], { values: [bytes("+")] });
+    const setRange = byPosition(Code.setRange, [bytes("k")], { numbers: [500], values: [bytes("-")] });
     pair.set("k", "v".repeat(1_000));
     expect([sent(append), sent(setRange)]).toEqual([9, 9]);
     expect(sent(append, setRange)).toBe(18);
@@ -85,15 +86,15 @@ describe("string operations", () => {
   test("counters keep their expiry, and reject non-integers and 64-bit overflow", () => {
     const pair = new Pair();
     pair.set("k", "9223372036854775806", 0, 9_000);
-    expect(pair.one(Code.add, ["k"], deltaOf(1n))).toBe(9223372036854775807n);
-    expect(pair.one(Code.add, ["k"], deltaOf(1n))).toEqual({
+    expect(pair.one(Code.add, ["k"], deltaByPosition(1n))).toBe(9223372036854775807n);
+    expect(pair.one(Code.add, ["k"], deltaByPosition(1n))).toEqual({
       failure: "ERR increment or decrement would overflow",
     });
     expect(pair.one(Code.expiry, ["k"], { flags: 1 })).toBe(9_000);
-    expect(pair.one(Code.add, ["n"], deltaOf(-3n))).toBe(-3);
+    expect(pair.one(Code.add, ["n"], deltaByPosition(-3n))).toBe(-3);
     for (const text of ["", " 1", "1 ", "+1", "01", "1.0", "9223372036854775808", "-0"]) {
       pair.set("t", text);
-      expect(pair.one(Code.add, ["t"], deltaOf(1n)), text).toMatchObject({
+      expect(pair.one(Code.add, ["t"], deltaByPosition(1n)), text).toMatchObject({
         failure: expect.any(String),
       });
     }
@@ -179,8 +180,8 @@ describe("key operations", () => {
     const before = pair.one(Code.version, ["k", "n"]) as number[];
     const guarded = (numbers: number[]) =>
       pair.run(
-        operation(Code.guard, keys, { numbers }),
-        operation(Code.set, [bytes("k")], { values: [bytes("2")], numbers: [0] }),
+        byPosition(Code.guard, keys, { numbers }),
+        byPosition(Code.set, [bytes("k")], { values: [bytes("2")], numbers: [0] }),
       );
     // Simulates data loss, after which the same version numbers are reused.
     expect(guarded([...before.slice(0, 2), before[2]! + 1])).toEqual([0]);
@@ -235,7 +236,7 @@ test("operations and results survive encoding, and truncated operations throw", 
       keys: fc.array(anyBytes, { maxLength: 3 }),
       given:
         form === "i"
-          ? fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n).map(deltaOf)
+          ? fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n).map(deltaByPosition)
           : fc.record({
               numbers: fc.array(fc.integer(), { minLength: count("n"), maxLength: count("n") }),
               values: fc.array(anyBytes, { minLength: count("v"), maxLength: count("v") }),
@@ -250,7 +251,7 @@ test("operations and results survive encoding, and truncated operations throw", 
   });
   fc.assert(
     fc.property(fc.array(given), result, (some, one) => {
-      const operations = some.map((each) => operation(each.code, each.keys, each.given));
+      const operations = some.map((each) => byPosition(each.code, each.keys, each.given));
       const batch = encoded(operations);
       expect(decodeOperations(batch).map(readable)).toEqual(operations.map(readable));
       expect(plain(decodeResult(encodedResult(one)))).toEqual(plain(one));
@@ -262,7 +263,7 @@ test("operations and results survive encoding, and truncated operations throw", 
 
 test("whether an operation may write or add data is known before it executes", () => {
   const may = (code: Code): boolean[] => {
-    const one = operation(code, [bytes("k")]);
+    const one = byPosition(code, [bytes("k")]);
     expect([mayChange(atomicBatchOf([one])), mayAdd(atomicBatchOf([one]))]).toEqual([
       mayChange(one),
       mayAdd(one),
@@ -304,8 +305,8 @@ test("operations that only the library uses don't stop the Redis server from bat
 
 test.each([0, 3])("a find keeps the flags %i in a message of its own, as when it is relayed", (flags) => {
   const finds = [
-    operation(Code.find, [bytes("k")], { flags }),
-    operation(Code.nearFind, [bytes("k")], { flags, numbers: [7] }),
+    byPosition(Code.find, [bytes("k")], { flags }),
+    byPosition(Code.nearFind, [bytes("k")], { flags, numbers: [7] }),
   ];
   const encoded = Buffer.alloc(operationsSizeBytes(finds));
   // Without flags, it has the size that earlier releases expect.

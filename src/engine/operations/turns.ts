@@ -3,10 +3,11 @@
  * its turn with {@link putInTurn}, or with {@link endTurn} if it has nothing to write.
  */
 import { keyOf } from "../../storage/span.ts";
+import { At } from "../arguments/fields.ts";
 import { nameOf } from "../keyspace/key-name.ts";
 import { Code, type Operation, operation } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
-import { put, resultOf, turnAt, type Version } from "./types/entries.ts";
+import { put, resultOf, type Version } from "./types/entries.ts";
 import { Status } from "./types/load-completion.ts";
 import type { Execute } from "./types/strings.ts";
 
@@ -19,11 +20,13 @@ export interface TurnTerms {
 
 /** `loadedOf` decodes the result, whose token has the ticket. Without `Status.granted`, the caller must ask again. */
 export function takeTurnOf(key: Uint8Array, { ticket, lifeMs, waitMs }: TurnTerms): Operation {
-  return operation(Code.takeTurn, [key], { numbers: [ticket, lifeMs, waitMs] });
+  return operation(Code.takeTurn, [key], { ticket, lifeMs, waitMs });
 }
 
 export const takeTurn: Execute = (space, { keys, numbers }) => {
-  const [earlier, lifeMs, waitMs] = numbers as readonly [number, number, number];
+  const earlier = numbers[At.takeTurn.ticket]!;
+  const lifeMs = numbers[At.takeTurn.lifeMs]!;
+  const waitMs = numbers[At.takeTurn.waitMs]!;
   const { turns } = space;
   if (turns.isFull) return [Status.full, 0, 0, null];
   const key = keyOf(Buffer.from(keys[0]!.buffer));
@@ -52,7 +55,7 @@ export function inTurn(write: Execute): Execute {
     const name = turns.isEmpty ? "" : nameOf(request.keys[0]!);
     const holder = turns.holderOf(name);
     if (holder === 0) return write(space, request);
-    if (holder !== request.numbers[turnAt]) return [0, 0, 0, 1];
+    if (holder !== request.numbers[At.putInTurn.turn]) return [0, 0, 0, 1];
     const result = write(space, request);
     turns.pass(name);
     return Array.isArray(result) && turns.holderOf(name) !== 0
@@ -65,11 +68,13 @@ export const putInTurn: Execute = inTurn(put);
 
 /** The result is 1 if the entry still has the version, or is still missing. */
 export function endTurnOf(key: Uint8Array, ticket: number, version: Version | undefined): Operation {
-  return operation(Code.endTurn, [key], { numbers: [ticket, version?.since ?? 0, version?.lsn ?? 0] });
+  return operation(Code.endTurn, [key], { ticket, since: version?.since ?? 0, lsn: version?.lsn ?? 0 });
 }
 
 export const endTurn: Execute = (space, { keys, numbers }) => {
-  const [ticket, since, lsn] = numbers as readonly [number, number, number];
+  const ticket = numbers[At.endTurn.ticket]!;
+  const since = numbers[At.endTurn.since]!;
+  const lsn = numbers[At.endTurn.lsn]!;
   const name = nameOf(keys[0]!);
   if (space.turns.holderOf(name) === ticket) space.turns.pass(name);
   const entry = space.peekAny(keys[0]!);

@@ -1,9 +1,9 @@
 /** The operations that open and close a node's removal windows: see `engine/keyspace/removal-windows.ts`. */
+import { At } from "../arguments/fields.ts";
 import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
 import { type RemovalWindows, windowGraceMs } from "../keyspace/removal-windows.ts";
 import type { Execute } from "./types/strings.ts";
 
-/** Numbers: the window's ID, the removal's deadline in milliseconds, and its selectors. */
 export const openWindow: Execute = ({ host }, request) => {
   openWindowOf(request, host?.windows);
   return 1;
@@ -12,12 +12,13 @@ export const openWindow: Execute = ({ host }, request) => {
 /** Opens the window with which the request begins, if any. */
 export function openWindowOf(request: Request, windows: RemovalWindows | undefined): void {
   const { code, numbers } = request.code === atomicBatchCode ? request.parts[0]! : request;
-  if (code === Code.openWindow) windows?.open(numbers[0]!, numbers[1]! + windowGraceMs, numbers.slice(2));
+  if (code !== Code.openWindow) return;
+  const { id, deadlineMs, selectors } = At.openWindow;
+  windows?.open(numbers[id]!, numbers[deadlineMs]! + windowGraceMs, numbers.slice(selectors));
 }
 
-/** Numbers: the window's ID, and for routing the slots that the removal has reached, unless it has reached all. */
 export const closeWindow: Execute = ({ host }, { numbers }) => {
-  host?.windows?.close(numbers[0]!);
+  host?.windows?.close(numbers[At.closeWindow.id]!);
   return 1;
 };
 

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { byPosition } from "../../../tests/support/node/by-position.ts";
 import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { Keyspace } from "../../engine/keyspace/keyspace.ts";
@@ -61,7 +62,7 @@ test("a large collection imported in parts is reassembled regardless of their or
   const names = Array.from({ length: 9_000 }, (_, i) => Buffer.from(`member ${i}`));
   const score = Buffer.alloc(8, 0x81);
   const fill = (code: Code, key: string, values: Buffer[]): unknown =>
-    execute(space, operation(code, [Buffer.from(key)], { values }));
+    execute(space, byPosition(code, [Buffer.from(key)], { values }));
   fill(
     Code.hashSet,
     "hash",

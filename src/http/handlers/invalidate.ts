@@ -45,7 +45,7 @@ async function invalidateBy({ service, runtime }: EntryContext, body: JsonFields
   }
   const flags = modes.get(parseChoice(modeOf(body), [...modes.keys()]) ?? "");
   if (flags === undefined) throw new RingcacheError("FIELD_INVALID", '"mode" must be "delete" or "expire".');
-  const part = operation(Code.invalidate, [], { flags, values: [tag.bytes.bytes()] });
+  const part = operation(Code.invalidate, [], { flags, name: tag.bytes.bytes() });
   const removal = new Removal(service, runtime, service.sharesWindow);
   await new Promise<void>((resolve, reject) => {
     service.execute(removal.requestOf(part), (error) => (error === undefined ? resolve() : reject(error)));

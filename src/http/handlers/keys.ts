@@ -67,10 +67,7 @@ export async function expireKey(
   if (!parametersOf(query, "ttl")[0]?.toString().trim())
     throw new RingcacheError("FIELD_INVALID", '"ttl" is required; 0 removes the expiry.');
   const { expiry = 0 } = entryOptionsOf(query, runtime.wallMs());
-  const [before] = await run(service, [
-    ofKey(Code.expiry, key),
-    operation(Code.expire, [key], { numbers: [expiry] }),
-  ]);
+  const [before] = await run(service, [ofKey(Code.expiry, key), operation(Code.expire, [key], { expiry })]);
   return { found: before !== -2 };
 }
 

@@ -59,7 +59,7 @@ async function writeGuarded(
     const [, before] = await execute(service, atomicBatchOf([readVersion]));
     const failed = failedHeader(preconditions, etagOf(service, before!));
     if (failed !== undefined) throw preconditionFailed(failed);
-    const guard = operation(Code.guard, [key], { numbers: before as number[] });
+    const guard = operation(Code.guard, [key], { versions: before as number[] });
     const [node, held, result = null, after] = await execute(service, {
       ...atomicBatchOf([guard, write, readVersion]),
       kind: kindOf(write),

@@ -7,6 +7,7 @@ import { PackedCursor, scoreAt } from "../../engine/keyspace/packed.ts";
 import { detached, isFailure, isOverLimit, isWrongType, type Result } from "../../engine/keyspace/result.ts";
 import { scanOf, scanOfStates } from "../../engine/operations/databases.ts";
 import { type Description, State } from "../../engine/operations/types/describe.ts";
+import { byRankOf } from "../../engine/operations/types/lists.ts";
 import type { CacheService } from "../../node/cache-service.ts";
 import { clientKey, storedKey } from "../../storage/databases.ts";
 import { Type, typeNameOf } from "../../storage/extension.ts";
@@ -128,25 +129,23 @@ export async function readValue(
   if (type === Type.hash || type === Type.set) {
     const scan = operation(Code.scanMembers, [key], {
       flags: type,
-      numbers: [cursor, pageMembers],
-      values: [noBytes],
+      cursor,
+      count: pageMembers,
+      pattern: noBytes,
     });
     const [[next, packed]] = await run<[[number, Span]]>(service, [scan]);
     return { ...summary, length, members: membersOf(type, packed, 0), cursor: next };
   }
-  const code = type === Type.list ? Code.listRange : Code.sortedRange;
-  const members = membersOf(type, await readRange(service, code, key, cursor), cursor);
+  const members = membersOf(type, await readRange(service, type, key, cursor), cursor);
   const next = cursor + members.length;
   return { ...summary, length, members, cursor: next < length ? next : 0 };
 }
 
 /** Retries with fewer members until they fit in one reply. */
-async function readRange(service: CacheService, code: Code, key: Buffer, first: number): Promise<Span> {
+async function readRange(service: CacheService, type: number, key: Buffer, first: number): Promise<Span> {
   for (let count = pageMembers; ; count = Math.ceil(count / 8)) {
     try {
-      const [packed] = await run<[Span]>(service, [
-        operation(code, [key], { numbers: [first, first + count - 1] }),
-      ]);
+      const [packed] = await run<[Span]>(service, [byRankOf(key, type, first, first + count - 1)]);
       return packed;
     } catch (error) {
       if (count === 1 || !(error instanceof RingcacheError) || error.code !== "OPERATION_TOO_LARGE")
@@ -170,9 +169,7 @@ function membersOf(type: number, packed: Span, firstIndex: number): Member[] {
 }
 
 function describeOf(key: Buffer, valueBytes: number, states: States): Operation {
-  return operation(Code.describe, [key], {
-    numbers: states === undefined ? [valueBytes] : [valueBytes, states],
-  });
+  return operation(Code.describe, [key], { valueBytes, states });
 }
 
 function summaryOf(

@@ -186,7 +186,7 @@ export class BackedCache<V = unknown> {
   async #addOnOwner(name: string, by: number, call: CallOptions | undefined): Promise<number | undefined> {
     const scope = this.#scope;
     const key = scope.key(name);
-    const writing = scope.execute(operation(Code.addUnsaved, [key], { numbers: [by] }), numbersOf, call);
+    const writing = scope.execute(operation(Code.addUnsaved, [key], { delta: by }), numbersOf, call);
     const sumOf = (result: readonly number[]): number | undefined => result[5];
     return sumOf(
       await this.#acknowledge(name, key, writing, (result) => scope.codec.encode(sumOf(result) as V), call),

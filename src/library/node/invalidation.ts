@@ -13,7 +13,7 @@ import { Invalidation } from "../../storage/invalidations.ts";
 /** Removes all of the library's entries. Pass it through {@link invalidationForLevel}. */
 export const clearEverything: Operation = operation(Code.invalidate, [], {
   flags: Invalidation.clearDatabase,
-  values: [Buffer.of(0)],
+  name: Buffer.of(0),
 });
 
 /** The form of the request that a cluster of this feature level understands. */

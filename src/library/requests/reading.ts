@@ -169,7 +169,7 @@ function findOperationOf(
   const flags = supportsFindFlags(scope) ? wanted | FindFlag.withNegative : 0;
   return pendingRead.session === undefined
     ? operation(Code.find, [key], { flags })
-    : operation(Code.nearFind, [key], { flags, numbers: [pendingRead.session] });
+    : operation(Code.nearFind, [key], { flags, reader: pendingRead.session });
 }
 
 function supportsFindFlags({ host }: Scope<unknown>): boolean {

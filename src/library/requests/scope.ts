@@ -207,8 +207,7 @@ function writeOperationOf(key: Buffer, { bytes, flags, plainBytes }: Encoded, pu
   if (flags === 0 && put.turn === undefined && !hasMetadata(put)) {
     if (condition === undefined) return setOf(key, bytes, expiry);
     if (typeof condition === "object" && "value" in condition) {
-      const values = condition.value === undefined ? [bytes] : [bytes, condition.value];
-      return operation(Code.compareAndSet, [key], { values, numbers: [expiry] });
+      return operation(Code.compareAndSet, [key], { expiry, value: bytes, expected: condition.value });
     }
   }
   if (flags === 0) return putOf(key, bytes, put);

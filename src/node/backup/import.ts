@@ -118,7 +118,7 @@ export async function importBatch(
   };
   if (isExpired(entry, options.nowMs)) return finish({ expired: 1 });
   const add = addOf(staging, entry, true);
-  const renew = operation(Code.expire, [staging], { numbers: [fromNow(stagingTtlMs)] });
+  const renew = operation(Code.expire, [staging], { expiry: fromNow(stagingTtlMs) });
   const [targetTtl, renewed] = await executeAll(service, [ofKey(Code.expiry, entry.key), renew]);
   if (!options.replace && targetTtl !== -2) return finish({ kept: 1 });
   // In the same write, so that the staging key never exists without a TTL.
@@ -152,11 +152,11 @@ export async function commitOf(
   const [version, count] = (await execute(service, reads)) as readonly [readonly number[], number];
   if (count !== options.count) return undefined;
   return [
-    operation(Code.guard, [staging], { numbers: version }),
-    operation(Code.expire, [staging], { numbers: [expiryOf(entry.expiresAtMs, options)] }),
+    operation(Code.guard, [staging], { versions: version }),
+    operation(Code.expire, [staging], { expiry: expiryOf(entry.expiresAtMs, options) }),
     operation(Code.rename, [staging, entry.key], { flags: options.replace ? 0 : onlyIfNew }),
     // Takes effect only if the target was created meanwhile and is kept.
-    operation(Code.expire, [staging], { numbers: [fromNow(1)] }),
+    operation(Code.expire, [staging], { expiry: fromNow(1) }),
   ];
 }
 
@@ -221,16 +221,15 @@ function addOf(key: Buffer, part: BackupEntry, overwrite: boolean): Operation {
     if (type === Type.hash) values.push(all.bytes.subarray(all.valueFrom, all.end));
     if (type === Type.sortedSet) values.push(all.bytes.subarray(all.from, all.from + scoreBytes));
   }
-  const adder = adders[type];
-  if (adder === undefined || values.length === 0) throw new RangeError("not a part of a collection");
-  return operation(adder.code, [key], { values, flags: overwrite ? 0 : adder.keepFlag });
+  if (values.length > 0) {
+    if (type === Type.set) return operation(Code.setAdd, [key], { names: values });
+    if (type === Type.hash)
+      return operation(Code.hashSet, [key], { flags: overwrite ? 0 : onlyIfNewField, pairs: values });
+    if (type === Type.sortedSet)
+      return operation(Code.sortedAdd, [key], { flags: overwrite ? 0 : AddFlag.ifAbsent, pairs: values });
+  }
+  throw new RangeError("not a part of a collection");
 }
-
-const adders: Readonly<Record<number, { readonly code: Code; readonly keepFlag: number }>> = {
-  [Type.hash]: { code: Code.hashSet, keepFlag: onlyIfNewField },
-  [Type.set]: { code: Code.setAdd, keepFlag: 0 },
-  [Type.sortedSet]: { code: Code.sortedAdd, keepFlag: AddFlag.ifAbsent },
-};
 
 /**
  * Uses one atomic batch if possible, and splits it if it is too large. Its size includes the existing values,

@@ -5,6 +5,6 @@ import { ExpireFlag } from "../../engine/operations/types/keys.ts";
 /** Checks whether the key is new, executes `add` with the part's members, and sets the expiry if there is none. */
 export function legacyMergeOf(add: Operation, expiry: number): Operation[] {
   const key = add.keys[0]!.buffer;
-  const expire = operation(Code.expire, [key], { numbers: [expiry], flags: ExpireFlag.ifNone });
+  const expire = operation(Code.expire, [key], { expiry, flags: ExpireFlag.ifNone });
   return [ofKey(Code.exists, key), add, expire];
 }

@@ -47,8 +47,8 @@ export async function mergeImage(service: ImportTarget, request: MergeRequest): 
 
 function guardOf(entries: readonly BackupEntry[], born: number): Operation[] {
   if (entries.length === 0) return [];
-  const numbers = [...entries.map(({ version }) => version), born];
-  return [operation(Code.guard, keysOf(entries), { numbers })];
+  const versions = [...entries.map(({ version }) => version), born];
+  return [operation(Code.guard, keysOf(entries), { versions })];
 }
 
 /** Undefined if the partition has restarted, which makes versions incomparable. */

@@ -51,7 +51,7 @@ test("an export taken during writes matches the partition's state after the last
       const changes: Request[] = [
         setOf(key(), value, random.integer(0, 3) * 1_000),
         ofKey(Code.delete, key()),
-        operation(Code.append, [key()], { values: [value] }),
+        operation(Code.append, [key()], { value: value }),
         atomicBatchOf([setOf(key(), value), ofKey(Code.delete, key()), setOf(key(), value)]),
       ];
       run(owned, changes[random.integer(0, changes.length - 1)]!);

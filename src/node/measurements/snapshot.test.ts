@@ -4,7 +4,7 @@ import { until } from "../../../tests/support/recorder.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import { defaultNodeConfig } from "../../config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
-import { atomicBatchOf, Code, ofKey, setOf } from "../../engine/keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, type PlainCode, setOf } from "../../engine/keyspace/operation.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { countOf } from "../../telemetry/metrics/histogram.ts";
@@ -33,7 +33,12 @@ async function start(platform: string, id: string, more: object = {}): Promise<C
   return node;
 }
 
-function run(node: CacheNode, code: Code, key: string, via: Via = Via.library): Promise<unknown> {
+function run(
+  node: CacheNode,
+  code: PlainCode | typeof Code.set,
+  key: string,
+  via: Via = Via.library,
+): Promise<unknown> {
   const bytes = Buffer.from(key);
   return ask(node, code === Code.set ? setOf(bytes, Buffer.from("v")) : ofKey(code, bytes), undefined, via);
 }

@@ -10,7 +10,14 @@ import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { type EvictionPolicy, evictionPolicies } from "../../config/config.ts";
 import { thisRelease } from "../../config/release.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
-import { Code, type Operation, ofKey, operation, setOf } from "../../engine/keyspace/operation.ts";
+import {
+  Code,
+  type Operation,
+  ofKey,
+  operation,
+  type PlainCode,
+  setOf,
+} from "../../engine/keyspace/operation.ts";
 import type { IncomingRequest, RequestHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
@@ -224,11 +231,10 @@ function submit(owned: OwnedPartition, request: Operation): unknown {
 function set(owned: OwnedPartition, key: string, sizeBytes = valueBytes, expected?: Buffer): unknown {
   const value = Buffer.alloc(sizeBytes, "v");
   if (expected === undefined) return submit(owned, setOf(Buffer.from(key), value));
-  const given = { values: [value, expected], numbers: [0] };
-  return submit(owned, operation(Code.compareAndSet, [Buffer.from(key)], given));
+  return submit(owned, operation(Code.compareAndSet, [Buffer.from(key)], { expiry: 0, value, expected }));
 }
 
-function ask(owned: OwnedPartition, code: Code, key: string): unknown {
+function ask(owned: OwnedPartition, code: PlainCode, key: string): unknown {
   return submit(owned, ofKey(code, Buffer.from(key)));
 }
 
@@ -310,13 +316,13 @@ describe("eviction from a node's own partitions", () => {
     let most = 0;
     for (let i = 0; i < 20_000; i++) {
       const values = [Buffer.from(`field ${i}`), Buffer.alloc(200)];
-      submit(owned, operation(Code.hashSet, [key], { values }));
+      submit(owned, operation(Code.hashSet, [key], { pairs: values }));
       most = Math.max(most, a.usedBytes);
     }
     expect(most).toBeLessThan(1.2 * limitBytes);
     expect(owned.evicted).toBeGreaterThan(2);
     expect(orphansIn(owned.data.store)).toBe(0);
-    submit(owned, operation(Code.expire, [key], { numbers: [5] }));
+    submit(owned, operation(Code.expire, [key], { expiry: 5 }));
     for (let wallMs = 10; owned.data.store.size > 0 && wallMs < 10_000; wallMs += 300)
       owned.sweep(wallMs, 1_000);
     expect(owned.data.store.size).toBe(0);

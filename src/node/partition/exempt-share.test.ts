@@ -285,7 +285,7 @@ describe("Put.isExempt", () => {
     for (const key of sessions) await putExempt(node, key, value);
     const counter = Buffer.from("counter");
     const zero = putOf(counter, Buffer.from("0"), { isExempt: true, if: "absent" });
-    await execute(node, atomicBatchOf([zero, operation(Code.add, [counter], { numbers: [5] })]));
+    await execute(node, atomicBatchOf([zero, operation(Code.add, [counter], { delta: 5 })]));
     await putExempt(node, "idle", "v", { idleMs: 3_600_000 });
     await putExempt(node, "stale", "v", { expiry: fromNow(3_600_000), staleMs: 3_600_000 });
     await putExempt(node, "lock:x", "1");

@@ -107,11 +107,9 @@ test("a load superseded by a write isn't stored, and reaches only the callers th
     () => now(setOf(key, bytes("newer"))),
     () => now(ofKey(Code.delete, key)),
     () => now(ofKey(Code.outdate, key)),
-    () => now(operation(Code.append, [key], { values: [bytes("newer")] })),
+    () => now(operation(Code.append, [key], { value: bytes("newer") })),
     () =>
-      now(
-        atomicBatchOf([operation(Code.invalidate, [], { flags: Invalidation.clear, values: [bytes("")] })]),
-      ),
+      now(atomicBatchOf([operation(Code.invalidate, [], { flags: Invalidation.clear, name: bytes("") })])),
   ];
   for (const write of overtake) {
     owned = partitionOf(3);
@@ -133,11 +131,7 @@ test("a load superseded by a write isn't stored, and reaches only the callers th
 
 test("a loaded value isn't stored if one of its tags was invalidated during the load", () => {
   const invalidate = (tag: string): Result =>
-    now(
-      atomicBatchOf([
-        operation(Code.invalidate, [], { flags: Invalidation.deleteTag, values: [bytes(tag)] }),
-      ]),
-    );
+    now(atomicBatchOf([operation(Code.invalidate, [], { flags: Invalidation.deleteTag, name: bytes(tag) })]));
   const token = grant();
   invalidate("red");
   expect(bring(token, "v", ["blue", "red"])).toBe(false);

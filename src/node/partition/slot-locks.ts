@@ -3,6 +3,7 @@
  * waiting room, which retries them in arrival order whenever a lock is released.
  */
 import { invariant } from "../../base/invariant.ts";
+import { At } from "../../engine/arguments/fields.ts";
 import { Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
 import { mayOverflow } from "../../engine/keyspace/rollback.ts";
 import type { ScriptClock } from "../../engine/keyspace/script-clock.ts";
@@ -116,7 +117,7 @@ export class SlotLocks {
     if (held === undefined && (this.isDraining || this.#cancelled.has(name))) return refused;
     if (operation.flags !== LockMode.try && holderOf(name) === this.#deadHolder) return refused;
     if (this.#conflicts(slots, held)) return refused;
-    const lock = held ?? this.#grant(name, nowMs, lsn, operation.numbers[0]!);
+    const lock = held ?? this.#grant(name, nowMs, lsn, operation.numbers[At.lock.leaseMs]!);
     this.#extend(lock, slots);
     return lock.token;
   }
@@ -136,7 +137,7 @@ export class SlotLocks {
   /** Renews and returns the token's lock, if the request may be executed under it. A number is the request's only result. */
   use(token: Operation, request: Request, { flags, timeMicros }: TokenOptions): SlotLock | number {
     const lock = this.#byName.get(nameIn(token));
-    if (lock === undefined || lock.token !== token.numbers[0]) return refused;
+    if (lock === undefined || lock.token !== token.numbers[At.token.token]) return refused;
     lock.idleSinceMs = undefined;
     const slots = slotsOf(request);
     const isLong = (flags & TokenFlag.long) !== 0;
@@ -226,8 +227,9 @@ export class SlotLocks {
   }
 }
 
-function nameIn({ values }: Operation): string {
-  return values[0]!.latin1;
+function nameIn({ code, values }: Operation): string {
+  const at = code === Code.lock ? At.lock : code === Code.token ? At.token : At.unlock;
+  return values[at.name]!.latin1;
 }
 
 function overlaps(slots: Pick<ReadonlySet<number>, "has" | "size">, slot: number): boolean {

@@ -4,6 +4,7 @@
  * choice doesn't depend on the receiver: a retry may reach another owner, which answers from the
  * deduplication record of the first attempt.
  */
+import { At } from "../../engine/arguments/fields.ts";
 import { expiryAt, ttlMsAt } from "../../engine/keyspace/expiry.ts";
 import {
   atomicBatchCode,
@@ -26,13 +27,21 @@ export function toAbsoluteExpiry(request: Request, nowMs: number): Request {
   ]);
 }
 
+function withTimestamp(operation: Operation, at: number, nowMs: number): Operation {
+  const { numbers } = operation;
+  return { ...operation, numbers: numbers.toSpliced(at, 1, expiryAt(numbers[at] ?? 0, nowMs)) };
+}
+
 function rewrite(operation: Operation, nowMs: number): Operation {
   switch (operation.code) {
     case Code.set:
+      return withTimestamp(operation, At.set.expiry, nowMs);
     case Code.compareAndSet:
+      return withTimestamp(operation, At.compareAndSet.expiry, nowMs);
     case Code.expire:
+      return withTimestamp(operation, At.expire.expiry, nowMs);
     case Code.getExpire:
-      return { ...operation, numbers: [expiryAt(operation.numbers[0] ?? 0, nowMs)] };
+      return withTimestamp(operation, At.getExpire.expiry, nowMs);
     case Code.expiry:
       return { ...operation, flags: asTime };
     default:

@@ -3,6 +3,7 @@
  * `docs/contributing/internals/transactions.md`.
  */
 
+import { At } from "../../engine/arguments/fields.ts";
 import {
   type AtomicBatch,
   atomicBatchCode,
@@ -57,7 +58,7 @@ export const TokenFlag = {
   readClock: 4,
 } as const;
 
-/** An optional second value of `token` and `unlock`: u8 flags, then the time as f64. */
+/** The `options` of `token` and `unlock`: u8 flags, then the time as f64. */
 export interface TokenOptions {
   readonly flags: number;
   /** What TIME has replied to the transaction's scripts, in microseconds since 1970; 0: it wasn't called. */
@@ -66,16 +67,16 @@ export interface TokenOptions {
 
 export const noOptions: TokenOptions = { flags: 0, timeMicros: 0 };
 
-export function optionsIn({ values }: Operation): TokenOptions {
-  const encoded = values[1]?.buffer;
+export function optionsIn({ code, values }: Operation): TokenOptions {
+  const encoded = values[code === Code.token ? At.token.options : At.unlock.options]?.buffer;
   return encoded === undefined ? noOptions : { flags: encoded[0]!, timeMicros: encoded.readDoubleBE(1) };
 }
 
-function valuesOf(name: Buffer, { flags, timeMicros }: TokenOptions): Buffer[] {
-  if (flags === 0 && timeMicros === 0) return [name];
+function encodeOptions({ flags, timeMicros }: TokenOptions): Buffer | undefined {
+  if (flags === 0 && timeMicros === 0) return undefined;
   const encoded = Buffer.allocUnsafe(9);
   encoded.writeDoubleBE(timeMicros, encoded.writeUInt8(flags));
-  return [name, encoded];
+  return encoded;
 }
 
 /** The lease of a holder that is no longer a member. After a graceful leave it may still be finishing commands. */
@@ -106,20 +107,17 @@ export function lockOf(
   const encoded = Buffer.allocUnsafe(2 * slots.size);
   let at = 0;
   for (const slot of slots) at = encoded.writeUInt16BE(slot, at);
-  return atomicBatchOf(
-    [operation(Code.lock, [], { flags: mode, numbers: [leaseMs], values: [name, encoded] })],
-    partition,
-  );
+  return atomicBatchOf([operation(Code.lock, [], { flags: mode, leaseMs, name, slots: encoded })], partition);
 }
 
 export function slotsToLock({ values }: Operation): number[] {
-  const encoded = values[1]!.buffer;
+  const encoded = values[At.lock.slots]!.buffer;
   return Array.from({ length: encoded.length / 2 }, (_, i) => encoded.readUInt16BE(2 * i));
 }
 
 export function unlockOf({ partition, name }: LockId, timeMicros = 0): AtomicBatch {
   return atomicBatchOf(
-    [operation(Code.unlock, [], { values: valuesOf(name, { flags: 0, timeMicros }) })],
+    [operation(Code.unlock, [], { name, options: encodeOptions({ flags: 0, timeMicros }) })],
     partition,
   );
 }
@@ -130,8 +128,8 @@ export function underLock(
   parts: readonly Operation[],
   options: TokenOptions = noOptions,
 ): AtomicBatch {
-  const values = valuesOf(name, options);
-  return atomicBatchOf([operation(Code.token, [], { numbers: [token], values }), ...parts], partition);
+  const first = operation(Code.token, [], { token, name, options: encodeOptions(options) });
+  return atomicBatchOf([first, ...parts], partition);
 }
 
 /** The leading `lock`, `unlock` or `token` operation, if there is one. */

@@ -1,13 +1,13 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { type Plain, plain } from "../../../tests/support/node/ask.ts";
+import { byPosition } from "../../../tests/support/node/by-position.ts";
 import {
   atomicBatchCode,
   atomicBatchOf,
   Code,
   type Operation,
   ofKey,
-  operation,
   type Request,
   setOf,
 } from "../../engine/keyspace/operation.ts";
@@ -60,7 +60,7 @@ const asked: fc.Arbitrary<readonly [Request, Result]> = fc.oneof(
   fc.tuple(
     fc
       .tuple(key, fc.array(value, { minLength: 1, maxLength: 2 }), expiry)
-      .map(([one, values, at]) => operation(Code.compareAndSet, [one], { values, numbers: [at] })),
+      .map(([one, values, at]) => byPosition(Code.compareAndSet, [one], { values, numbers: [at] })),
     fc.constantFrom(0, 1),
   ),
   fc.tuple(
@@ -68,7 +68,7 @@ const asked: fc.Arbitrary<readonly [Request, Result]> = fc.oneof(
     fc.constantFrom(0, 1),
   ),
   fc.tuple(
-    key.map((one) => operation(Code.append, [one], { values: [one] })),
+    key.map((one) => byPosition(Code.append, [one], { values: [one] })),
     fc.nat(),
   ),
   fc.tuple(
@@ -163,7 +163,7 @@ test("decoding a truncated request throws", () => {
   const traced = { ...untraced, trace: Buffer.from("trace") };
   const name = Buffer.from("key");
   const set = setOf(name, Buffer.alloc(0));
-  const compareAndSet = operation(Code.compareAndSet, [name], {
+  const compareAndSet = byPosition(Code.compareAndSet, [name], {
     values: [Buffer.alloc(0), name],
     numbers: [0],
   });
@@ -208,11 +208,11 @@ test("a not-owner reply survives encoding and decoding", () => {
 
 test("operations and scripts that create collections require the feature level of collections", () => {
   const script = (sha: string): Request =>
-    operation(Code.script, [Buffer.from("k")], { values: [Buffer.from(sha), Buffer.from("1")] });
+    byPosition(Code.script, [Buffer.from("k")], { values: [Buffer.from(sha), Buffer.from("1")] });
   // Scripts of redis-semaphore 5: releasing a mutex, and acquiring a semaphore.
   expect(levelOf(script("7157921a7cc7cfba979acf6d63f073151df17d12"))).toBe(1);
   expect(levelOf(script("43ebdb49120d170e08af560cb4e46e36f8585936"))).toBe(2);
-  expect(levelOf(operation(Code.hashAdd, [Buffer.from("k")]))).toBe(2);
+  expect(levelOf(byPosition(Code.hashAdd, [Buffer.from("k")]))).toBe(2);
 });
 
 test("the deduplication record of a read keeps its value", () => {
@@ -224,7 +224,7 @@ test("the deduplication record of a read keeps its value", () => {
     [Code.exists, 1],
   ];
   for (const [code, result] of reads) {
-    const request = ofKey(code, key);
+    const request = byPosition(code, [key]);
     expect(plain(resultOf(request, writeAnswerOf(request, result)))).toEqual(plain(result));
   }
 });

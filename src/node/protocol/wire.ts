@@ -4,11 +4,13 @@ import { ownsItsMemory } from "../../base/free-buffer.ts";
 import { transitBuffer } from "../../base/transit-buffer.ts";
 import { Feature } from "../../config/features.ts";
 import { firstReleases } from "../../config/release.ts";
+import { At } from "../../engine/arguments/fields.ts";
 import {
   atomicBatchCode,
   atomicBatchOf,
   Code,
   type Operation,
+  operation,
   type Request,
 } from "../../engine/keyspace/operation.ts";
 import {
@@ -56,7 +58,7 @@ function formOf(request: Request): Form {
       return Form.get;
     case Code.set: {
       // With the short form, the first releases would store an entry whose expiry time has already passed.
-      const namesTime = (request.numbers[0] ?? 0) > 0;
+      const namesTime = (request.numbers[At.set.expiry] ?? 0) > 0;
       return request.flags === 0 && !namesTime ? Form.set : Form.atomicBatch;
     }
     case Code.delete:
@@ -134,7 +136,14 @@ export function encodeRequest(request: Request, sending: RequestHeader): Buffer 
   const form = formOf(request);
   const key = request.keys[0] ?? nothing;
   const isAtomicBatch = form === Form.atomicBatch;
-  const [value = nothing, expected] = isAtomicBatch ? [] : (request as Operation).values;
+  const { values } = request as Operation;
+  const value =
+    form === Form.set
+      ? values[At.set.value]!
+      : form === Form.compareAndSet
+        ? values[At.compareAndSet.value]!
+        : nothing;
+  const expected = form === Form.compareAndSet ? values[At.compareAndSet.expected] : undefined;
   const expectedBytes = expected === undefined ? 0 : expectedHeaderBytes + expected.length;
   const traceBytes = trace === undefined ? 0 : fieldHeaderBytes + trace.length;
   const originBytes = origin === undefined ? 0 : fieldHeaderBytes + Buffer.byteLength(origin);
@@ -150,7 +159,7 @@ export function encodeRequest(request: Request, sending: RequestHeader): Buffer 
   frame.writeUInt16BE(sending.partition, 2);
   frame.writeUIntBE(sending.epoch, 4, 6);
   frame.writeUInt32BE(Math.ceil(sending.leftMs), 10);
-  frame.writeDoubleBE(isAtomicBatch ? 0 : ((request as Operation).numbers[0] ?? 0), 14);
+  frame.writeDoubleBE(isAtomicBatch ? 0 : headerNumberOf(request as Operation), 14);
   frame.writeUIntBE(sending.sequence, 22, 6);
   frame.writeUIntBE(sending.oldest, 28, 6);
   frame.writeUInt32BE(key.length, 34);
@@ -175,6 +184,13 @@ export function encodeRequest(request: Request, sending: RequestHeader): Buffer 
   return frame;
 }
 
+/** The one number of a short form. */
+function headerNumberOf({ code, numbers }: Operation): number {
+  if (code === Code.set) return numbers[At.set.expiry] ?? 0;
+  if (code === Code.compareAndSet) return numbers[At.compareAndSet.expiry] ?? 0;
+  return code === Code.delete ? (numbers[At.delete.deadlineMs] ?? 0) : 0;
+}
+
 /** The feature level from which all members understand the request. */
 export function levelOf(request: Request): number {
   let level = firstReleases.level;
@@ -182,7 +198,7 @@ export function levelOf(request: Request): number {
   for (const { code, values, flags } of partsOf(request)) {
     if (code === Code.invalidate && flags === Invalidation.clearCached)
       level = Math.max(level, Feature.clearCached);
-    const isOfCollections = code === Code.script && makesCollections(values[0]!.latin1);
+    const isOfCollections = code === Code.script && makesCollections(values[At.script.sha]!.latin1);
     level = Math.max(level, isOfCollections ? Feature.collections : (operationTable[code]?.feature ?? 0));
   }
   return level;
@@ -250,10 +266,8 @@ function requestOf(
       return withKey(Code.delete, key, [], expiry === 0 ? [] : [expiry]);
     case Form.exists:
       return withKey(Code.exists, key);
-    case Form.compareAndSet: {
-      const values = expected === undefined ? [value] : [value, expected];
-      return withKey(Code.compareAndSet, key, values, [expiry]);
-    }
+    case Form.compareAndSet:
+      return operation(Code.compareAndSet, [key], { expiry, value, expected });
     case Form.atomicBatch:
       return atomicBatchOf(decodeOperations(value.buffer), partition);
     default:

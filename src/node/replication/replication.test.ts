@@ -262,7 +262,7 @@ function empty(): Partition {
 const set = (key: string, value: string): Operation => setOf(Buffer.from(key), Buffer.from(value));
 const get = (key: string): Operation => ofKey(Code.get, Buffer.from(key));
 const append = (key: string, value: string): Operation =>
-  operation(Code.append, [Buffer.from(key)], { values: [Buffer.from(value)] });
+  operation(Code.append, [Buffer.from(key)], { value: Buffer.from(value) });
 const del = (key: string): Operation => ofKey(Code.delete, Buffer.from(key));
 
 function contents({ store }: Partition): string[] {
@@ -703,7 +703,7 @@ test("an owner that handed its partition over continues as a replica of the next
 const tagged = (key: string): Operation =>
   putOf(Buffer.from(key), Buffer.from("v"), { tags: [Buffer.from("t")] });
 const invalidate = atomicBatchOf([
-  operation(Code.invalidate, [], { flags: Invalidation.deleteTag, values: [Buffer.from("t")] }),
+  operation(Code.invalidate, [], { flags: Invalidation.deleteTag, name: Buffer.from("t") }),
 ]);
 const isThere = ({ store }: Partition, key: string): boolean => store.has(Buffer.from(key), 1);
 

@@ -3,6 +3,7 @@ import { getEventListeners, once } from "node:events";
 import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { ask } from "../../../tests/support/node/ask.ts";
+import { byPosition } from "../../../tests/support/node/by-position.ts";
 import { RecordedSpans } from "../../../tests/support/recorded-spans.ts";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { RingcacheError } from "../../base/errors.ts";
@@ -41,7 +42,7 @@ const execute = (request: Operation) =>
       resolve(error ?? (result instanceof Span ? result.text : result)),
     ),
   );
-const add = (key: Buffer, amount = 1) => execute(operation(Code.add, [key], { numbers: [amount] }));
+const add = (key: Buffer, amount = 1) => execute(operation(Code.add, [key], { delta: amount }));
 const keysOf = (prefix: string) => Array.from({ length: 100 }, (_, i) => Buffer.from(`${prefix}:${i}`));
 
 function spyOnCalls({ nodes }: MemoryCluster = cluster) {
@@ -65,7 +66,7 @@ function sampleOf(code: Code, key: Buffer): Operation {
   const numbers = letters.filter((letter) => letter === "n" || letter === "i").map(() => 0);
   const isScript = code === Code.evaluate || code === Code.evaluateWithoutAdding;
   const values = isScript ? ["0".repeat(40), "return 1"] : letters.includes("v") ? ["1"] : [];
-  return operation(code, [key], { numbers, values: values.map((value) => Buffer.from(value)) });
+  return byPosition(code, [key], { numbers, values: values.map((value) => Buffer.from(value)) });
 }
 
 describe.each([
@@ -228,7 +229,7 @@ test("an owner that knows no frames is sent single commands, in order", async ()
 
 test("neither a read nor a write overtakes an earlier write", async () => {
   for (const key of keysOf("order").slice(0, 20)) {
-    const append = operation(Code.append, [key], { values: [Buffer.from("0")] });
+    const append = operation(Code.append, [key], { value: Buffer.from("0") });
     const results = [
       execute(setOf(key, Buffer.from("1"))),
       execute(append),

@@ -4,6 +4,7 @@
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
+import { At } from "../../engine/arguments/fields.ts";
 import {
   type AtomicBatch,
   atomicBatchOf,
@@ -60,12 +61,12 @@ export class Removal {
    * {@link everyPartition}.
    */
   requestOf(part: Operation): Request {
-    const { code, keys, values, flags } = part;
+    const { keys } = part;
     const key = keys[0];
     this.#renewForMs = this.#deadlineMs;
     this.#renewal ??= this.#scheduleRenewal();
     if (this.#id === sharedWindowId && key !== undefined)
-      return { code, keys, values, numbers: [this.#deadlineMs], flags };
+      return operation(Code.delete, keys, { deadlineMs: this.#deadlineMs });
     if (key === undefined || this.#slots?.size === slotsMax) this.#slots = undefined;
     else this.#slots?.add(slotOf(key.buffer));
     const parts = [this.#opening(selectorsIn(part)), part];
@@ -76,7 +77,7 @@ export class Removal {
   end(): void {
     this.#renewal?.cancel();
     if (this.#id !== sharedWindowId && this.#slots?.size !== 0)
-      this.#update(operation(Code.closeWindow, [], { numbers: [this.#id, ...(this.#slots ?? [])] }));
+      this.#update(operation(Code.closeWindow, [], { id: this.#id, slots: [...(this.#slots ?? [])] }));
   }
 
   /** A renewal also reaches new owners, which don't know the selectors, so it covers all entries. */
@@ -90,7 +91,7 @@ export class Removal {
   }
 
   #opening(selectors: readonly number[]): Operation {
-    return operation(Code.openWindow, [], { numbers: [this.#id, this.#deadlineMs, ...selectors] });
+    return operation(Code.openWindow, [], { id: this.#id, deadlineMs: this.#deadlineMs, selectors });
   }
 
   #update(part: Operation): void {
@@ -107,7 +108,7 @@ export function removedIn(result: Result): Result {
 export function sendWindowUpdate(router: Router, { parts }: AtomicBatch): void {
   const { config, featureLevel, map } = router.ring;
   if (!supports(featureLevel, Feature.removalWindows)) return;
-  const slots = parts[0]!.code === Code.closeWindow ? parts[0]!.numbers.slice(1) : [];
+  const slots = parts[0]!.code === Code.closeWindow ? parts[0]!.numbers.slice(At.closeWindow.slots) : [];
   const partitions =
     slots.length === 0 ? map.assignments.keys() : slots.map((slot) => partitionOf(slot, config.partitions));
   const byOwner = new Map<string, number>();

@@ -154,7 +154,7 @@ test("the owner's span of a routed operation is a child of the origin's", async 
 
 test("the span of an atomic batch records its size and operation names", async () => {
   const key = Buffer.from(keyOf("b"));
-  const add = operation(Code.add, [key], { numbers: [1] });
+  const add = operation(Code.add, [key], { delta: 1 });
   expect(await ask(nodes[0]!, atomicBatchOf([add, add]))).toEqual([1, 2]);
   expect((await byName("RUN cache-platform", SpanKind.CLIENT)).attributes).toMatchObject({
     "db.operation.batch.size": 2,

@@ -23,7 +23,7 @@ import type { LockScope } from "./lock-scope.ts";
 const holdingWaitMs = backoff({ firstMs: 250, maxMs: 1_000 });
 const rollbackAtOnce = operation(Code.rollback, []);
 /** A page takes the owner and its replicas about 10 ms. */
-const rollbackInPages = operation(Code.rollback, [], { numbers: [2_048] });
+const rollbackInPages = operation(Code.rollback, [], { keysPerPage: 2_048 });
 
 export interface LockContext {
   readonly runtime: Runtime;

@@ -1,5 +1,6 @@
 /** Maps changes of entries to the event names of Redis keyspace notifications. */
 
+import { At } from "../../engine/arguments/fields.ts";
 import { type Effect, EffectKind } from "../../engine/keyspace/effects.ts";
 import { expiryAt } from "../../engine/keyspace/expiry.ts";
 import { Code, type Operation } from "../../engine/keyspace/operation.ts";
@@ -49,14 +50,17 @@ export function eventsOf(
   const isDeleted = kind === EffectKind.delete;
   if (code === Code.rollback) return [];
   if (code === Code.label) {
-    const event = by.values[isDeleted ? 1 : 0]!.latin1;
+    const event = by.values[isDeleted ? At.label.ifDeleted : At.label.ifWritten]!.latin1;
     return event === "" ? [] : [event];
   }
   if (code === Code.rename) return [isDeleted ? "rename_from" : "rename_to"];
   if (code === Code.move) return [isDeleted ? "move_from" : "move_to"];
   const name = names[code] ?? nameOf(by, key.latin1 === by.keys[0]?.latin1);
   if (name === undefined) return isDeleted ? ["del"] : ofValue(kind, by);
-  const isOver = code === Code.hashExpire && flags !== persists && expiryAt(numbers[0]!, nowMs) <= nowMs;
+  const isOver =
+    code === Code.hashExpire &&
+    flags !== persists &&
+    expiryAt(numbers[At.hashExpire.expiry]!, nowMs) <= nowMs;
   const said = isOver ? "hdel" : name;
   if (!isDeleted) return [said];
   return storing.has(code) ? ["del"] : [said, "del"];
@@ -64,10 +68,11 @@ export function eventsOf(
 
 /** The events of string operations, and of operations on keys of any type. */
 function ofValue(kind: number, { code, numbers }: Operation): readonly string[] {
-  const expires = (numbers[0] ?? 0) !== 0;
-  if (code === Code.expire || code === Code.getExpire) return [expires ? "expire" : "persist"];
+  const expires = (at: number): boolean => (numbers[at] ?? 0) !== 0;
+  if (code === Code.expire) return [expires(At.expire.expiry) ? "expire" : "persist"];
+  if (code === Code.getExpire) return [expires(At.getExpire.expiry) ? "expire" : "persist"];
   if (kind === EffectKind.touch) return ["expire"];
-  return code === Code.set && expires ? ["set", "expire"] : ["set"];
+  return code === Code.set && expires(At.set.expiry) ? ["set", "expire"] : ["set"];
 }
 
 /** `isFirst` means that the effect is on the operation's first key. */

@@ -11,7 +11,13 @@
  * partitions is the caller's job: see `isolation.ts`.
  */
 import type { RingcacheError } from "../../base/errors.ts";
-import { atomicBatchOf, Code, type Operation, operation } from "../../engine/keyspace/operation.ts";
+import {
+  atomicBatchOf,
+  Code,
+  type CodeOf,
+  type Operation,
+  operation,
+} from "../../engine/keyspace/operation.ts";
 import { detached, type Result } from "../../engine/keyspace/result.ts";
 import { atomicBatchOperationsMax } from "../../engine/operations/execute.ts";
 import { Removal, removedIn } from "../../node/routing/removal.ts";
@@ -295,7 +301,7 @@ class ChunkedOperations {
  * and results fit in `sizeBytes`.
  */
 function limitOf(sizeBytes: number): Operation {
-  return operation(Code.limit, [], { numbers: [sizeBytes] });
+  return operation(Code.limit, [], { sizeBytes });
 }
 
 function requestBytesOf({ keys, values }: Operation): number {
@@ -319,31 +325,34 @@ const inFlightBytesMax = 16 * mib;
 
 type Counted = (error: RingcacheError | undefined, count: number) => void;
 
+type KeysCode = CodeOf<"delete" | "exists" | "setEach" | "setAll">;
+
 /**
  * Executes the operation `code` on the request's keys, which are every `step`th argument after the command name.
  * `ended` receives the sum of the numeric results. After a failure no further operations start, but others may
  * already have executed.
  */
-export function executeOnKeys(call: Call, code: Code, step: 1 | 2, ended: Counted): void {
+export function executeOnKeys(call: Call, code: KeysCode, step: 1 | 2, ended: Counted): void {
   new KeysByPartition(call, step, code, ended).begin();
 }
 
 /** One operation on all of a request's keys, or on those at `indexes`. A set operation also takes the value after each key. */
 export function operationOnKeys(
-  code: Code,
+  code: KeysCode,
   args: readonly Buffer[],
   step: 1 | 2,
   indexes?: readonly number[],
 ): Operation {
+  const isSet = code === Code.setEach || code === Code.setAll;
   const keys: Buffer[] = [];
   const values: Buffer[] = [];
   const add = (i: number): void => {
     keys.push(args[i]!);
-    if (code === Code.setEach || code === Code.setAll) values.push(args[i + 1]!);
+    if (isSet) values.push(args[i + 1]!);
   };
   if (indexes !== undefined) indexes.forEach(add);
   else for (let i = 1; i < args.length; i += step) add(i);
-  return operation(code, keys, { values });
+  return isSet ? operation(code, keys, { values }) : operation(code, keys);
 }
 
 /**
@@ -373,7 +382,7 @@ class KeysByPartition {
   readonly #call: Call;
   readonly #args: readonly Buffer[];
   readonly #step: 1 | 2;
-  readonly #code: Code;
+  readonly #code: KeysCode;
   readonly #ended: Counted;
   /** Set for a delete in several partitions that holds no locks. */
   #removal: Removal | undefined;
@@ -389,7 +398,7 @@ class KeysByPartition {
   #isWorking = false;
   #error: RingcacheError | undefined;
 
-  constructor(call: Call, step: 1 | 2, code: Code, ended: Counted) {
+  constructor(call: Call, step: 1 | 2, code: KeysCode, ended: Counted) {
     this.#call = call;
     this.#args = call.args;
     this.#step = step;

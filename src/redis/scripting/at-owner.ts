@@ -5,8 +5,9 @@
  */
 
 import { Feature, supports } from "../../config/features.ts";
+import { At } from "../../engine/arguments/fields.ts";
 import type { Keyspace, ScriptRunner } from "../../engine/keyspace/keyspace.ts";
-import { Code, type Operation } from "../../engine/keyspace/operation.ts";
+import { Code, type Operation, operation } from "../../engine/keyspace/operation.ts";
 import {
   detached,
   type Failure,
@@ -22,7 +23,7 @@ import { headerBytes } from "../../engine/operations/cost.ts";
 import { execute, fits, mayChange } from "../../engine/operations/execute.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
-import { equalBytes, type Key, keyOf, Span, spanOf } from "../../storage/span.ts";
+import { equalBytes, type Key, Span, spanOf } from "../../storage/span.ts";
 import type { RingView } from "../cluster/ring-view.ts";
 import type { Plan } from "../execution/plan.ts";
 import { writeValue } from "../execution/write-result.ts";
@@ -66,19 +67,17 @@ export function scriptOperation(
   protocol: Protocol,
   context: "batch" | "alone" | "underLock",
 ): Operation {
-  const values = [script.shaBytes, script.source];
-  for (const arg of args) values.push(spanOf(arg));
-  return {
-    code: script.mayAdd && !isReadOnly ? Code.evaluate : Code.evaluateWithoutAdding,
-    keys: keys.map(keyOf),
-    values,
-    numbers: [],
+  const code = script.mayAdd && !isReadOnly ? Code.evaluate : Code.evaluateWithoutAdding;
+  return operation(code, keys, {
+    sha: script.shaBytes,
+    source: script.source,
+    args,
     flags:
       (isReadOnly ? Flag.readOnly : 0) |
       (protocol === 3 ? Flag.resp3 : 0) |
       (context === "batch" ? 0 : Flag.mayEscalate) |
       (context === "underLock" ? Flag.underLock : 0),
-  };
+  });
 }
 
 export class OwnerRunner implements ScriptRunner {
@@ -106,10 +105,10 @@ export class OwnerRunner implements ScriptRunner {
     const seed = this.#environment.context.runtime.random();
     const run = new Run(
       {
-        sha: values[0]!.latin1,
-        source: values[1]!,
+        sha: values[At.evaluate.sha]!.latin1,
+        source: values[At.evaluate.source]!,
         keys: keys.map(withoutPrefix),
-        args: values.slice(2),
+        args: values.slice(At.evaluate.args),
         seed,
       },
       host,
@@ -205,7 +204,7 @@ class OwnerHost implements ScriptHost {
   }
 
   log(level: number, message: string): void {
-    this.#environment.log(this.#operation.values[0]!.latin1, level, message);
+    this.#environment.log(this.#operation.values[At.evaluate.sha]!.latin1, level, message);
   }
 
   #execute({ operations, reply }: Plan, protocol: Protocol): Buffer | undefined {

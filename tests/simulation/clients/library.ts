@@ -33,7 +33,7 @@ export async function executeSteps(
   if (first.kind === "untag" || first.kind === "drop") {
     const isClear = first.kind === "drop";
     const flags = isClear ? Invalidation.clear : Invalidation.deleteTag;
-    const invalidate = operation(Code.invalidate, [], { flags, values: [isClear ? noBytes : tag] });
+    const invalidate = operation(Code.invalidate, [], { flags, name: isClear ? noBytes : tag });
     const partition = partitionOf(slotOf(Buffer.from(first.on)), handle.facts.partitionCount);
     await execute(handle, atomicBatchOf([invalidate], partition));
     return steps;

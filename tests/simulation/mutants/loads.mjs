@@ -44,7 +44,7 @@ export const loads = {
     {
       file: "engine/operations/types/keys.ts",
       within: "remove",
-      code: "(numbers[0] ?? 0) > 0",
+      code: "deadlineMs > 0",
       becomes: "false",
     },
   ],

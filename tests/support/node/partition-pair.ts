@@ -5,13 +5,7 @@
 import { expect } from "vitest";
 import { decodeEffects, encodeEffects } from "../../../src/engine/keyspace/effects.ts";
 import { Keyspace } from "../../../src/engine/keyspace/keyspace.ts";
-import {
-  atomicBatchOf,
-  Code,
-  type Operation,
-  type OperationArguments,
-  operation,
-} from "../../../src/engine/keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation } from "../../../src/engine/keyspace/operation.ts";
 import {
   decodeResult,
   putResult,
@@ -28,6 +22,7 @@ import type { Partition } from "../../../src/node/partition/partition.ts";
 import { applyEffects, isApplicable } from "../../../src/node/replication/apply.ts";
 import { Span } from "../../../src/storage/span.ts";
 import { type Plain, plain } from "./ask.ts";
+import { byPosition, type OperationArguments } from "./by-position.ts";
 import { testStores } from "./stores.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
@@ -84,7 +79,7 @@ export class PartitionPair {
   }
 
   one(code: Code, keys: string[], given: OperationArguments = {}): Plain {
-    return this.run(operation(code, keys.map(bytes), given))[0]!;
+    return this.run(byPosition(code, keys.map(bytes), given))[0]!;
   }
 
   set(key: string, value: string, flags = 0, expiresAtMs = 0): Plain {

@@ -11,12 +11,12 @@ import { Action, encodeAccess, Overflow } from "./bit-fields.ts";
 const key = Buffer.from("bits");
 const mib = 1024 * 1024;
 const atomic = operation(Code.atomic, []);
-const expire = operation(Code.expire, [key], { numbers: [9_000] });
+const expire = operation(Code.expire, [key], { expiry: 9_000 });
 
 function setBits(...offsets: number[]): Operation {
   const one = { action: Action.set, overflow: Overflow.wrap, isSigned: false, bits: 1, amount: 1n };
   return operation(Code.setBitFields, [key], {
-    values: offsets.map((offset) => encodeAccess({ ...one, offset })),
+    accesses: offsets.map((offset) => encodeAccess({ ...one, offset })),
   });
 }
 
@@ -43,7 +43,7 @@ test("changes of a large value are replicated, or rolled back without a trace", 
   const offsets = fc.array(fc.nat(2_400_000), { minLength: 1, maxLength: 3 });
   const others = fc.constantFrom(
     expire,
-    operation(Code.expire, [key], { numbers: [0] }),
+    operation(Code.expire, [key], { expiry: 0 }),
     ofKey(Code.delete, key),
   );
   const changes = fc.array(fc.oneof({ weight: 3, arbitrary: offsets.map((all) => setBits(...all)) }, others));

@@ -53,16 +53,13 @@ export function endOfWrites(values: readonly Span[]): number {
   return end;
 }
 
-/** Values: encoded accesses, all reads. Returns the value of each field. */
+/** All accesses must be reads. Returns the value of each field. */
 export const getBitFields: Execute = (space, { keys, values }) => {
   const draft = Draft.of(space, keys[0]!);
   return draft === undefined ? wrongType : values.map((value) => draft.read(decodeAccess(value)));
 };
 
-/**
- * Values: encoded accesses. Returns each field's value (the old one for a `set`), or null if it overflowed
- * and failed.
- */
+/** Returns each field's value (the old one for a `set`), or null if it overflowed and failed. */
 export const setBitFields: Execute = (space, { keys, values }) => {
   const draft = Draft.of(space, keys[0]!);
   if (draft === undefined) return wrongType;

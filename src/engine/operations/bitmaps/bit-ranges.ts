@@ -1,6 +1,7 @@
 /** Counting and finding bits in a range of a string. */
+import { At } from "../../arguments/fields.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
-import type { Operation } from "../../keyspace/operation.ts";
+import { Code, type Operation } from "../../keyspace/operation.ts";
 import { type Failure, limitPrefix, wrongType } from "../../keyspace/result.ts";
 import type { Execute } from "../types/strings.ts";
 
@@ -21,23 +22,23 @@ const searchedBytes = 64 * 1024;
 /** A half-open range of bit offsets. */
 export type BitRange = readonly [first: number, end: number];
 
-/** Numbers: the first and the last byte or bit, from the end if negative. */
-export function bitRangeOf(lengthBytes: number, { numbers, flags }: Operation): BitRange {
+/** The bits that a {@link countBits} or {@link findBit} covers. */
+export function bitRangeOf(lengthBytes: number, { code, numbers, flags }: Operation): BitRange {
+  const at = code === Code.countBits ? At.countBits : At.findBit;
   const unit = (flags & BitFlag.inBits) === 0 ? 8 : 1;
   const size = (8 * lengthBytes) / unit;
-  const [first, last] = numbers.map((index) => (index < 0 ? Math.max(size + index, 0) : index)) as [
-    number,
-    number,
-  ];
-  const end = Math.min(last + 1, size);
+  const placeOf = (index: number): number => (index < 0 ? Math.max(size + index, 0) : index);
+  const first = placeOf(numbers[at.first]!);
+  const end = Math.min(placeOf(numbers[at.last]!) + 1, size);
   return first < end ? [first * unit, end * unit] : [0, 0];
 }
 
-/** Numbers: see {@link bitRangeOf}. Flags: {@link BitFlag}. Returns the number of set bits. */
+/** Flags: {@link BitFlag}. Returns the number of set bits. */
 export const countBits: Execute = (space, operation) => {
   if (!space.lookUp(operation.keys[0]!)) return 0;
   if (space.isOpaque) return wrongType;
-  const [from, to] = operation.numbers as [number, number];
+  const from = operation.numbers[At.countBits.first]!;
+  const to = operation.numbers[At.countBits.last]!;
   const [first, end] = bitRangeOf(space.valueBytes, operation);
   if (first === end || (to < from && from < 0)) return 0;
   if (end - first > 8 * scannedBytesMax) return scanTooLong;
@@ -68,10 +69,7 @@ function onesOf(word: number): number {
   return Math.imul((nibbles + (nibbles >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24;
 }
 
-/**
- * Numbers: see {@link bitRangeOf}. Flags: {@link BitFlag}. Returns the offset of the first matching bit, or
- * -1.
- */
+/** Flags: {@link BitFlag}. Returns the offset of the first matching bit, or -1. */
 export const findBit: Execute = (space, operation) => {
   const bit = (operation.flags & BitFlag.one) === 0 ? 0 : 1;
   if (!space.lookUp(operation.keys[0]!)) return bit === 1 ? -1 : 0;

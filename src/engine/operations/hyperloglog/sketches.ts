@@ -1,5 +1,6 @@
 /** Operations on HyperLogLogs. Results and failures match the corresponding Redis commands. */
 import { type Key, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { type Failure, ok, wrongType } from "../../keyspace/result.ts";
 import type { Execute } from "../types/strings.ts";
@@ -38,9 +39,9 @@ export class Union {
   }
 }
 
-/** Value: updates, see `registers.ts`. Returns 1 if the sketch is new or has changed, else 0. */
+/** Returns 1 if the sketch is new or has changed, else 0. */
 export const sketchAdd: Execute = (space, { keys, values }) => {
-  const updates = values[0]!.buffer;
+  const updates = values[At.sketchAdd.updates]!.buffer;
   const before = sketchUnder(space, keys[0]!);
   if (before !== undefined && "failure" in before) return before;
   if (before !== undefined && updates.length === 0) return 0;
@@ -80,7 +81,7 @@ export const sketchUnion: Execute = (space, { keys }) => {
   return union instanceof Union ? spanOf(union.encode()) : union;
 };
 
-/** Stores the union of all keys at the first. Values: further sketches. Returns OK. */
+/** Stores the union of all keys and the given sketches at the first key. Returns OK. */
 export const sketchMerge: Execute = (space, { keys, values }) => {
   const union = unionOf(space, keys);
   if (!(union instanceof Union)) return union;

@@ -1,5 +1,6 @@
 /** A reentrant lock: a hash that maps the holder's token to its hold count. */
 import { Type } from "../../../storage/extension.ts";
+import { Code } from "../../keyspace/operation.ts";
 import { hashAdd } from "../types/hashes.ts";
 import { type Handler, type NativeCall, parseNumber } from "./script.ts";
 import { bytesOf } from "./script-key.ts";
@@ -10,8 +11,10 @@ function isHeld(call: NativeCall, index = 0): boolean {
 }
 
 function addHolds(call: NativeCall, delta: 1 | -1): number {
-  const values = [call.text("token"), String(delta)].map(bytesOf);
-  return Number(call.key().execute("update", hashAdd, { values }));
+  const field = bytesOf(call.text("token"));
+  return Number(
+    call.key().execute("update", hashAdd, Code.hashAdd, { field, delta: bytesOf(String(delta)) }),
+  );
 }
 
 /** Replies nil on success, otherwise the PTTL of the other holder's lock. */

@@ -1,6 +1,7 @@
 /** A moving window, stored as a list of request timestamps in seconds, newest first. */
 import { Type } from "../../../storage/extension.ts";
 import { Span } from "../../../storage/span.ts";
+import { Code } from "../../keyspace/operation.ts";
 import { PackedCursor } from "../../keyspace/packed.ts";
 import { limitPrefix, type Result } from "../../keyspace/result.ts";
 import { listPush, listRange, listTrim } from "../types/lists.ts";
@@ -20,7 +21,7 @@ type Search = (log: ScriptKey, since: number, limit: number) => Usage;
 function* timestamps(log: ScriptKey, first: number, last: number): Generator<number, undefined> {
   const members = new PackedCursor(
     Type.list,
-    log.execute("read", listRange, { numbers: [first, last] }) as Span,
+    log.execute("read", listRange, Code.listRange, { first, last }) as Span,
   );
   const element = new Span();
   while (members.next()) {
@@ -45,8 +46,10 @@ export const logRequest: Handler = (call) => {
   if (amount > amountMax)
     throw log.error("update", `${limitPrefix}the cost of a request exceeds ${amountMax}`);
   if (amount > 0)
-    log.execute("update", listPush, { values: new Array<Span>(amount).fill(bytesOf(String(now))) });
-  log.execute("update", listTrim, { numbers: [0, limit - 1] });
+    log.execute("update", listPush, Code.listPush, {
+      elements: new Array<Span>(amount).fill(bytesOf(String(now))),
+    });
+  log.execute("update", listTrim, Code.listTrim, { first: 0, last: limit - 1 });
   log.expire(seconds, secondMs);
   return 1;
 };

@@ -3,7 +3,7 @@ import { integerMax, integerOf } from "../../../storage/integer.ts";
 import { type Key, type Span, spanOf } from "../../../storage/span.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { expiresAtMsMax } from "../../keyspace/limits.ts";
-import { Code, type Operation } from "../../keyspace/operation.ts";
+import { type ArgumentsOf, Code, type Operation, operation } from "../../keyspace/operation.ts";
 import { isFailure, type Result, wrongType } from "../../keyspace/result.ts";
 import { hasMembers } from "../types/collections.ts";
 import { rename } from "../types/keys.ts";
@@ -48,7 +48,8 @@ export class ScriptKey {
   }
 
   hasMember(type: number, name: string): boolean {
-    const [found] = this.execute("read", hasMembers, { values: [bytesOf(name)], flags: type }) as number[];
+    const names = [bytesOf(name)];
+    const [found] = this.execute("read", hasMembers, Code.hasMembers, { flags: type, names }) as number[];
     return found === 1;
   }
 
@@ -70,8 +71,7 @@ export class ScriptKey {
   }
 
   increment(amount: Integer): number {
-    const { numbers, values = [] } = deltaOf(this.#integerOf("update", amount));
-    return Number(this.execute("update", add, { values: values.map(spanOf), numbers }));
+    return Number(this.execute("update", add, Code.add, deltaOf(this.#integerOf("update", amount))));
   }
 
   /** A TTL of zero or less deletes the key. */
@@ -85,12 +85,15 @@ export class ScriptKey {
   }
 
   renameTo(target: ScriptKey): void {
-    this.execute("update", rename, { keys: [this.#key, target.#key] });
+    this.#run("update", rename, operation(Code.rename, [this.#key, target.#key]));
   }
 
-  execute(access: Access, execute: Execute, given: Partial<Operation>): Result {
-    const operation = { code: Code.script, keys: [this.#key], values: [], numbers: [], flags: 0, ...given };
-    const result = execute(this.#space, operation);
+  execute<C extends Code>(access: Access, execute: Execute, code: C, given: ArgumentsOf<C>): Result {
+    return this.#run(access, execute, operation(code, [this.#key], given));
+  }
+
+  #run(access: Access, execute: Execute, request: Operation): Result {
+    const result = execute(this.#space, request);
     if (isFailure(result)) throw this.error(access, result.failure);
     return result;
   }

@@ -2,6 +2,7 @@
  * Native equivalents of the Lua scripts of popular packages, recognised by SHA-1. They are faster than the Lua interpreter and
  * work at every feature level.
  */
+import { At } from "../../arguments/fields.ts";
 import { limitPrefix } from "../../keyspace/result.ts";
 import type { Execute } from "../types/strings.ts";
 import { collectionLimiters, stringLimiters } from "./limiter-catalogue.ts";
@@ -43,10 +44,11 @@ function lineOf({ lines, secondKeyLines }: NativeScript, { access, keyIndex }: S
   return (keyIndex === 1 ? secondKeyLines?.[access] : undefined) ?? lines?.[access] ?? 1;
 }
 
-/** Runs a native script. Values: its SHA-1 in hexadecimal, then its arguments. */
+/** Runs a native script. */
 export const script: Execute = (space, { keys, values }) => {
-  const [sha, ...args] = values.map((value) => value.buffer.toString("latin1"));
-  const native = nativeScripts.get(sha!);
+  const sha = values[At.script.sha]!.latin1;
+  const args = values.slice(At.script.args).map(({ latin1 }) => latin1);
+  const native = nativeScripts.get(sha);
   if (native === undefined) return { failure: "NOSCRIPT No matching script. Please use EVAL." };
   try {
     return native.run(new NativeCall(native, space, keys, args));

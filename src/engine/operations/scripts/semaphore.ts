@@ -1,7 +1,7 @@
 /** Semaphores: sorted sets of permits, scored by the client's time of acquisition. Stale permits are removed on access. */
 import { Type } from "../../../storage/extension.ts";
 import { spanOf } from "../../../storage/span.ts";
-import type { Operation } from "../../keyspace/operation.ts";
+import { type ArgumentsOf, Code } from "../../keyspace/operation.ts";
 import { scoreBytes, writeScore } from "../../keyspace/packed.ts";
 import { countMembers, removeMembers } from "../types/collections.ts";
 import { RangeFlag, sortedRange, sortedTake } from "../types/sorted-ranges.ts";
@@ -12,15 +12,17 @@ import { bytesOf, type ScriptKey } from "./script-key.ts";
 /** Bounds the work of one call: each permit is a member. */
 const permitsMax = 4_000;
 
-function scoreRange(min: number, max: number, flags = 0): Partial<Operation> {
-  return { numbers: [min, max, 0, -1], flags: flags | RangeFlag.byScore | RangeFlag.count };
+function scoreRange(min: number, max: number, flags = 0): ArgumentsOf<typeof Code.sortedRange> {
+  return { min, max, flags: flags | RangeFlag.byScore | RangeFlag.count };
 }
 
 function addPermits(key: ScriptKey, names: readonly string[], now: number): void {
   if (names.length === 0) return;
   const score = Buffer.alloc(scoreBytes);
   writeScore(score, 0, now);
-  key.execute("update", sortedAdd, { values: names.flatMap((name) => [bytesOf(name), spanOf(score)]) });
+  key.execute("update", sortedAdd, Code.sortedAdd, {
+    pairs: names.flatMap((name) => [bytesOf(name), spanOf(score)]),
+  });
 }
 
 function amountOf(call: NativeCall): number {
@@ -41,7 +43,9 @@ function permitNames(call: NativeCall): string[] {
 export type Admission = (call: NativeCall, amount: number, limit: number) => boolean;
 
 export const hasCapacity: Admission = (call, amount, limit) => {
-  const taken = Number(call.key().execute("read", countMembers, { flags: Type.sortedSet }));
+  const taken = Number(
+    call.key().execute("read", countMembers, Code.countMembers, { flags: Type.sortedSet }),
+  );
   // The two tests differ for a fractional limit.
   return call.takes("amount") ? taken + amount <= limit : taken < limit;
 };
@@ -54,7 +58,7 @@ export function grantIf(...rules: Admission[]): Handler {
     const key = call.key();
     const [amount, limit] = [amountOf(call), call.number("limit")];
     const [now, timeoutMs] = [call.number("now"), call.number("ttl")];
-    key.execute("read", sortedTake, scoreRange(Number.NEGATIVE_INFINITY, now - timeoutMs));
+    key.execute("read", sortedTake, Code.sortedTake, scoreRange(Number.NEGATIVE_INFINITY, now - timeoutMs));
     if (!rules.some((admits) => admits(call, amount, limit))) return 0;
     addPermits(key, permitNames(call), now);
     key.expire(timeoutMs);
@@ -64,9 +68,10 @@ export function grantIf(...rules: Admission[]): Handler {
 
 /** Replies with the number of permits released. */
 export const releasePermits: Handler = (call) =>
-  call
-    .key()
-    .execute("update", removeMembers, { values: permitNames(call).map(bytesOf), flags: Type.sortedSet });
+  call.key().execute("update", removeMembers, Code.removeMembers, {
+    names: permitNames(call).map(bytesOf),
+    flags: Type.sortedSet,
+  });
 
 /** Redis reads an empty score bound as 0. */
 function boundOf(call: NativeCall, name: "since" | "now"): number {
@@ -77,8 +82,8 @@ function boundOf(call: NativeCall, name: "since" | "now"): number {
 export const takeInSlice: Handler = (call) => {
   const key = call.key();
   const [since, now] = [boundOf(call, "since"), boundOf(call, "now")];
-  key.execute("read", sortedTake, scoreRange(0, since, RangeFlag.belowMax));
-  const taken = Number(key.execute("read", sortedRange, scoreRange(since, now)));
+  key.execute("read", sortedTake, Code.sortedTake, scoreRange(0, since, RangeFlag.belowMax));
+  const taken = Number(key.execute("read", sortedRange, Code.sortedRange, scoreRange(since, now)));
   if (taken >= call.number("limit")) return taken;
   addPermits(key, [call.text("now")], now);
   if (call.number("ttl") > 0) key.expire(call.text("ttl"));

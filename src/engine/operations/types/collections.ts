@@ -106,7 +106,7 @@ export const countMembers: Execute = (space, { keys, flags }) => {
   return space.isLarge ? Large.of(space, keys[0]!, flags, found).head.count : countOf(flags, found);
 };
 
-/** Values: names. Returns 1 for each one that is a member, else 0. */
+/** Returns 1 for each name that is a member, else 0. */
 export const hasMembers: Execute = (space, operation) => {
   const { keys, values, flags } = operation;
   const found = collectionOf(space, keys[0]!, flags);
@@ -123,7 +123,7 @@ export const hasMembers: Execute = (space, operation) => {
   return names.eachOf(results);
 };
 
-/** Values: names. Returns the number of members removed. */
+/** Returns the number of members removed. */
 export const removeMembers: Execute = (space, operation) => {
   const { keys, values, flags } = operation;
   const found = collectionOf(space, keys[0]!, flags);

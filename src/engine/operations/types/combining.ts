@@ -22,7 +22,7 @@ import type { Execute } from "./strings.ts";
 /** The flags are a {@link Combination}, plus, for sorted sets, this constant times ({@link Aggregate} + 1). */
 export const aggregateFlag = 4;
 
-/** Numbers: a weight per key, for sorted sets. Returns the packed members of the result. */
+/** Returns the packed members of the result. */
 export const combineSets: Execute = (space, operation) => combinedOf(space, operation, operation.keys);
 
 /** Like {@link combineSets}, but overwrites the first key with the result. Returns its member count. */

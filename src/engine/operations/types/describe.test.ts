@@ -28,8 +28,8 @@ function withEntries(entries: Readonly<Record<string, Put>>): (request: Operatio
   return (request) => run(request, 2_000);
 }
 
-const describeOf = (key: string, ...states: number[]): Operation =>
-  operation(Code.describe, [Buffer.from(key)], { numbers: [10, ...states] });
+const describeOf = (key: string, states?: number): Operation =>
+  operation(Code.describe, [Buffer.from(key)], { valueBytes: 10, states });
 
 test("scan and describe find entries in the selected states, but never fully expired or deleted ones", () => {
   const run = withEntries({
@@ -40,8 +40,8 @@ test("scan and describe find entries in the selected states, but never fully exp
     ended: { expiry: -100, staleMs: 100 },
     deleted: { staleMs: 9_000, tags: [Buffer.from("hard")] },
   });
-  run(operation(Code.invalidate, [], { flags: Invalidation.expireTag, values: [Buffer.from("soft")] }));
-  run(operation(Code.invalidate, [], { flags: Invalidation.deleteTag, values: [Buffer.from("hard")] }));
+  run(operation(Code.invalidate, [], { flags: Invalidation.expireTag, name: Buffer.from("soft") }));
+  run(operation(Code.invalidate, [], { flags: Invalidation.deleteTag, name: Buffer.from("hard") }));
   const keys = (scan: Operation): string[] =>
     (run(scan) as [number, Span[]])[1].map(({ text }) => text).sort();
   const inState = (states: number): string[] => keys(scanOfStates(0, 0, 100, noBytes, states));

@@ -1,6 +1,7 @@
 /** Looks at an entry without counting a hit, protecting it from eviction or extending its idle timeout. */
 import { Flag, Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import type { Entry } from "../../keyspace/entry.ts";
 import { ttlMsAt } from "../../keyspace/expiry.ts";
 import { headUnder } from "../../keyspace/fragments.ts";
@@ -31,12 +32,10 @@ export type Description = readonly [
 
 const damaged: Failure = { failure: "The value is damaged: it cannot be decompressed." };
 
-/**
- * Numbers: how many bytes of a string to return, and the {@link State}s to find (default: fresh). Returns a
- * {@link Description} or null.
- */
+/** Returns a {@link Description} or null. */
 export const describe: Execute = (space, { keys, numbers }) => {
-  const [valueBytes, states] = numbers as readonly [number, number?];
+  const valueBytes = numbers[At.describe.valueBytes]!;
+  const states = numbers[At.describe.states];
   const entry = space.peekAny(keys[0]!);
   if (entry === undefined || (stateOf(entry) & (states ?? State.fresh)) === 0) return null;
   const { plainBytes, tags } = entry.extension;

@@ -13,6 +13,7 @@ import { crc32 } from "node:zlib";
 import { isRangeError } from "../../../base/errors.ts";
 import { Type, timeBytes, timedHash } from "../../../storage/extension.ts";
 import { Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { expiryAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { compareNames, Names } from "../../keyspace/names.ts";
@@ -51,18 +52,15 @@ export const dump: Execute = (space, { keys }) => {
   return spanOf(bytes);
 };
 
-/**
- * Value: a payload from {@link dump}. Number: an expiry, see `engine/keyspace/expiry.ts`. Flags:
- * {@link replaces}. Returns OK.
- */
+/** Stores a payload from {@link dump}. Flags: {@link replaces}. Returns OK. */
 export const restore: Execute = (space, { keys, values, numbers, flags }) => {
   const [key] = keys as readonly [(typeof keys)[0]];
   if (flags !== replaces && space.peek(key) !== undefined) return isBusy;
-  const bytes = values[0]!.buffer;
+  const bytes = values[At.restore.payload]!.buffer;
   if (bytes.length < headerBytes || bytes[checksumBytes] !== version) return wrongPayload;
   if (crc32(bytes.subarray(checksumBytes)) !== bytes.readUInt32BE(0)) return wrongPayload;
-  const { type, body } = contentOf(values[0]!);
-  const expiresAtMs = expiryAt(numbers[0]!, space.nowMs);
+  const { type, body } = contentOf(values[At.restore.payload]!);
+  const expiresAtMs = expiryAt(numbers[At.restore.expiry]!, space.nowMs);
   if (type === Type.string) {
     space.set(key, body, expiresAtMs);
     return ok;

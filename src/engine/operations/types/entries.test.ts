@@ -1,5 +1,6 @@
 import { deflateRawSync } from "node:zlib";
 import { beforeEach, expect, test } from "vitest";
+import { byPosition, type OperationArguments } from "../../../../tests/support/node/by-position.ts";
 import { testStores } from "../../../../tests/support/node/stores.ts";
 import type { Partition } from "../../../node/partition/partition.ts";
 import { applyEffects, isApplicable } from "../../../node/replication/apply.ts";
@@ -7,7 +8,7 @@ import { Flag } from "../../../storage/extension.ts";
 import { decodeEffects, encodeEffects } from "../../keyspace/effects.ts";
 import { Compression } from "../../keyspace/entry.ts";
 import { Keyspace } from "../../keyspace/keyspace.ts";
-import { Code, type Operation, type OperationArguments, ofKey, operation } from "../../keyspace/operation.ts";
+import { Code, type Operation, ofKey } from "../../keyspace/operation.ts";
 import { detached, type Result } from "../../keyspace/result.ts";
 import { execute } from "../execute.ts";
 import { type Found, foundOf, type Put, putOf, storedOf } from "./entries.ts";
@@ -40,7 +41,7 @@ function run(request: Operation): Result {
 }
 
 const one = (code: Code, given: OperationArguments = {}, ...keys: string[]): Result =>
-  run(operation(code, (keys.length > 0 ? keys : ["k"]).map(bytes), given));
+  run(byPosition(code, (keys.length > 0 ? keys : ["k"]).map(bytes), given));
 const put = (value: string, given: Put = {}): ReturnType<typeof storedOf> =>
   storedOf(run(putOf(bytes("k"), bytes(value), given)));
 const find = (key = "k"): Found | undefined => foundOf(run(ofKey(Code.find, bytes(key))));

@@ -11,7 +11,9 @@ import {
   tagsMax,
   typeOf,
 } from "../../../storage/extension.ts";
-import { Span, spanOf } from "../../../storage/span.ts";
+import { keyOf, Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
+import type { Bytes } from "../../arguments/layout.ts";
 import { Entry, flaggedBytes } from "../../keyspace/entry.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
@@ -21,6 +23,7 @@ import {
   type AtomicBatch,
   atomicBatchOf,
   Code,
+  layouts,
   type Operation,
   ofKey,
   operation,
@@ -86,14 +89,10 @@ export const PutFlag = {
   ofToken: 8,
   dated: 16,
   ifStale: 32,
-  /** The expected value precedes the tags. */
   ifValue: 64,
   exempt: 128,
 } as const;
-/** The index of the entry's flags among a put's numbers. */
-export const givenAt = 4;
-/** The index of {@link Put.turn}, which follows the numbers of a plain put. */
-export const turnAt = 7;
+
 /** {@link PutFlag} is full, so {@link Put.isCounter} travels in the entry's flags, outside `givenFlags`. */
 export const givenCounter = 1;
 /** {@link Put.basis} takes the next two bits. */
@@ -103,23 +102,42 @@ const conditions = PutFlag.ifAbsent | PutFlag.ifPresent | PutFlag.ifVersion | Pu
 
 export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operation {
   const { expiry = 0, staleMs = 0, idleMs = 0, plainBytes = 0, flags = 0, tags = [] } = put;
-  const [since, number] =
+  const [since, lsn] =
     put.token !== undefined
       ? [put.token.ownershipEpoch, put.token.id]
       : typeof put.if === "object" && "lsn" in put.if
         ? [put.if.since, put.if.lsn]
         : [0, 0];
   const expected = typeof put.if === "object" && "value" in put.if ? put.if.value : undefined;
-  const given =
+  const entryFlags =
     (put.isCounter === true ? flags | givenCounter : flags) + ((put.basis ?? Basis.source) << basisShift);
-  const numbers = [expiry, staleMs, idleMs, plainBytes, given, since, number];
-  if (put.turn !== undefined) numbers.push(put.turn);
   const code = put.turn === undefined ? Code.put : put.isUnsaved === true ? Code.putUnsaved : Code.putInTurn;
-  return operation(code, [key], {
-    values: expected === undefined ? [value, ...tags] : [value, expected, ...tags],
+  // Filled by position, because `operation` would look up each name on this hot path.
+  const numbers = new Array<number>(layouts[code]!.numbers.length);
+  numbers[At.put.expiry] = expiry;
+  numbers[At.put.staleMs] = staleMs;
+  numbers[At.put.idleMs] = idleMs;
+  numbers[At.put.plainBytes] = plainBytes;
+  numbers[At.put.entryFlags] = entryFlags;
+  numbers[At.put.since] = since;
+  numbers[At.put.lsn] = lsn;
+  if (put.turn !== undefined) numbers[At.putInTurn.turn] = put.turn;
+  const tagsAt = tagsAtOf(expected);
+  const values = new Array<Span>(tagsAt + tags.length);
+  values[At.put.value] = spanOf(value);
+  if (expected !== undefined) values[At.put.expected] = spanOf(expected);
+  for (let i = 0; i < tags.length; i++) values[tagsAt + i] = spanOf(tags[i]!);
+  return {
+    code,
+    keys: [keyOf(key)],
+    values,
     numbers,
     flags: putFlags(put) | (put.isExempt === true ? PutFlag.exempt : 0),
-  });
+  };
+}
+
+function tagsAtOf(expected: Bytes | undefined): number {
+  return expected === undefined ? At.put.expected : At.put.tags;
 }
 
 export function isExemptPut({ code, flags }: Operation): boolean {
@@ -167,10 +185,16 @@ export function storedOf(result: Result): PutResult {
 /** Executes an operation built by {@link putOf}. See {@link Put} for the options. */
 export const put: Execute = (space, { keys, values, numbers, flags }) => {
   const key = keys[0]!;
-  const value = values[0]!;
-  const expected = (flags & PutFlag.ifValue) === 0 ? undefined : values[1]!;
-  const tags = values.slice(expected === undefined ? 1 : 2);
-  const [expiry, staleMs, idleMs, plainBytes, given, since, lsn] = numbers as Seven;
+  const value = values[At.put.value]!;
+  const expected = (flags & PutFlag.ifValue) === 0 ? undefined : values[At.put.expected]!;
+  const tags = values.slice(tagsAtOf(expected));
+  const expiry = numbers[At.put.expiry]!;
+  const staleMs = numbers[At.put.staleMs]!;
+  const idleMs = numbers[At.put.idleMs]!;
+  const plainBytes = numbers[At.put.plainBytes]!;
+  const given = numbers[At.put.entryFlags]!;
+  const since = numbers[At.put.since]!;
+  const lsn = numbers[At.put.lsn]!;
   if (tags.length > tagsMax || tags.some(({ length }) => length > tagBytesMax)) {
     return { failure: `ERR an entry can have at most ${tagsMax} tags of ${tagBytesMax} bytes` };
   }
@@ -227,8 +251,6 @@ function holds(before: Entry | undefined, flags: number, expected: Span | undefi
   return before.isStale === ((flags & PutFlag.ifStale) !== 0);
 }
 
-type Seven = readonly [number, number, number, number, number, number, number];
-
 function store(
   space: Keyspace,
   key: Operation["keys"][0],
@@ -264,9 +286,14 @@ function store(
   );
 }
 
+/** Ends its atomic batch unless the entry still has that version. */
+export function guardOf(key: Uint8Array, { since, lsn }: Version): Operation {
+  return operation(Code.guard, [key], { versions: [lsn, since] });
+}
+
 /** Removes the entry if it still has that version. Its result says whether it did: see {@link wasRemoved}. */
-export function removalOf(key: Uint8Array, { since, lsn }: Version): AtomicBatch {
-  return atomicBatchOf([operation(Code.guard, [key], { numbers: [lsn, since] }), ofKey(Code.delete, key)]);
+export function removalOf(key: Uint8Array, version: Version): AtomicBatch {
+  return atomicBatchOf([guardOf(key, version), ofKey(Code.delete, key)]);
 }
 
 export function wasRemoved(result: Result): boolean {
@@ -348,7 +375,7 @@ export const nearFind: Execute = (space, { keys, numbers, flags }) => {
   if (entry === undefined || (isNegative(entry) && (flags & FindFlag.withNegative) === 0)) return null;
   if (entry.isStale) return (flags & FindFlag.withStale) === 0 ? null : resultOf(space, entry);
   const value = (flags & FindFlag.withoutValue) === 0 ? entry.stored : noBytes;
-  return resultOf(space, entry, space.readers?.register(numbers[0]!, keys[0]!), value);
+  return resultOf(space, entry, space.readers?.register(numbers[At.nearFind.reader]!, keys[0]!), value);
 };
 
 /** For `place`, see {@link Found}; -1 means that the entry may not be cached. */
@@ -409,6 +436,7 @@ export function foundOf(result: Result): Found | undefined {
 }
 
 const placeIndex = 12;
+type Seven = readonly [number, number, number, number, number, number, number];
 type FoundResult = readonly [Span, ...Seven, readonly Span[], number, number, number, number?, number[]?];
 
 /** Adds {@link Found.stamp} to a result of {@link find} that has a `place`, unless `stampOf` returns undefined. */

@@ -1,10 +1,11 @@
 /** HGETDEL, HGETEX and HSETEX. Each combines other operations on hashes, and sends their keyspace notifications. */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { expiryAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
-import { Code, type Operation } from "../../keyspace/operation.ts";
+import { Code, operation } from "../../keyspace/operation.ts";
 import { answerBytesMax, tooMany } from "../../keyspace/packed.ts";
 import { detached, isFailure, type Result } from "../../keyspace/result.ts";
 import { Savepoint } from "../../keyspace/rollback.ts";
@@ -16,39 +17,32 @@ import type { Execute } from "./strings.ts";
 /** Flags of {@link hashSetExpire}. The conditions apply to all fields together. */
 export const FieldFlag = { ifNone: 1, ifAll: 2, keepExpiry: 4 } as const;
 
-/** Values: fields. Removes them and returns the value of each, or null. */
+/** Removes the fields and returns the value of each, or null. */
 export const hashGetDelete: Execute = (space, { keys, values }) =>
   getThen(space, keys[0]!, values, true, (found) => remove(space, keys[0]!, found));
 
-/**
- * Values: fields. Number: their expiry, see `engine/keyspace/expiry.ts`. Flags: 0 or {@link persists}. Returns
- * the value of each, or null.
- */
+/** Flags: 0 or {@link persists}. Returns the value of each field, or null. */
 export const hashGetExpire: Execute = (space, { keys, values, numbers, flags }) => {
-  const expiry = numbers[0]!;
+  const expiry = numbers[At.hashGetExpire.expiry]!;
   const isRemoved = flags !== persists && isInPast(space, expiry);
   return getThen(space, keys[0]!, values, isRemoved, (found) =>
     isRemoved ? remove(space, keys[0]!, found) : expire(space, keys[0]!, found, expiry, flags),
   );
 };
 
-/**
- * Values: field-value pairs. Number: their expiry, 0 for none. Flags: {@link FieldFlag}. Returns 1, or 0 if
- * the condition isn't met.
- */
-export const hashSetExpire: Execute = (space, operation) => {
-  const { keys, values, numbers, flags } = operation;
-  const [key, expiry] = [keys[0]!, numbers[0]!];
+/** Flags: {@link FieldFlag}. Returns 1, or 0 if the condition isn't met. */
+export const hashSetExpire: Execute = (space, { keys, values, numbers, flags }) => {
+  const [key, expiry] = [keys[0]!, numbers[At.hashSetExpire.expiry]!];
   const fields = values.filter((_, i) => i % 2 === 0);
   if ((flags & (FieldFlag.ifNone | FieldFlag.ifAll)) !== 0) {
-    const found = hasMembers(space, part(Code.hasMembers, key, fields, Type.hash));
+    const found = hasMembers(space, operation(Code.hasMembers, [key], { flags: Type.hash, names: fields }));
     if (isFailure(found)) return found;
     if (!meetsCondition(found as number[], flags)) return 0;
   }
   // A hash can be too large for field TTLs once the fields are set.
   const savepoint = new Savepoint(space);
   try {
-    space.by = part(Code.hashSet, key, values);
+    space.by = operation(Code.hashSet, [key], { pairs: values });
     const keepsExpiry = (flags & FieldFlag.keepExpiry) !== 0;
     let result: Result = setFields(space, key, values, { onlyIfNew: false, keepsExpiry });
     if (!isFailure(result) && expiry !== 0)
@@ -78,11 +72,7 @@ function getThen(
   const firsts = fields.map((_, i) => i).filter((i) => names.last[i]! >= 0);
   const read = hashGetEach(
     space,
-    part(
-      Code.hashGetEach,
-      key,
-      firsts.map((i) => fields[i]!),
-    ),
+    operation(Code.hashGetEach, [key], { fields: firsts.map((i) => fields[i]!) }),
   );
   if (isFailure(read)) return read;
   const once: (Span | null)[] = fields.map(() => null);
@@ -100,15 +90,11 @@ function isInPast({ nowMs }: Keyspace, expiry: number): boolean {
 }
 
 function remove(space: Keyspace, key: Key, fields: readonly Span[]): Result {
-  space.by = part(Code.removeMembers, key, fields, Type.hash);
+  space.by = operation(Code.removeMembers, [key], { flags: Type.hash, names: fields });
   return removeMembers(space, space.by);
 }
 
 function expire(space: Keyspace, key: Key, fields: readonly Span[], expiry: number, flags = 0): Result {
-  space.by = { ...part(Code.hashExpire, key, fields, flags), numbers: [expiry] };
+  space.by = operation(Code.hashExpire, [key], { expiry, flags, fields });
   return hashExpire(space, space.by);
-}
-
-function part(code: Code, key: Key, values: readonly Span[], flags = 0): Operation {
-  return { code, keys: [key], values, numbers: [], flags };
 }

@@ -1,6 +1,7 @@
 /** Hash field expiry: setting and reading it, and changing hashes that use it. */
 import { isTimed, Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
@@ -24,8 +25,7 @@ const done = 1;
 const removed = 2;
 
 /**
- * Values: fields. Number: their expiry, see `engine/keyspace/expiry.ts`. Flags: {@link ExpireFlag} or
- * {@link persists}.
+ * Flags: {@link ExpireFlag} or {@link persists}.
  *
  * Returns, per field, -2 if it is missing, 0 if a condition wasn't met, 1 if the expiry was set, or 2 if it
  * expired immediately. With {@link persists}: -2 if it is missing, -1 if it had no expiry, else 1.
@@ -45,7 +45,7 @@ export const hashExpire: Execute = (space, operation) => {
   const names = new Names(values, space.store.seed);
   const before = expiriesOf(fields, names);
   const after = [...before];
-  const expiresAtMs = flags === persists ? 0 : expiryAt(numbers[0]!, space.nowMs);
+  const expiresAtMs = flags === persists ? 0 : expiryAt(numbers[At.hashExpire.expiry]!, space.nowMs);
   const results = values.map(({ bytes, from, to }) => {
     const i = names.indexOf(bytes, from, to);
     const result = resultCodeOf(after[i], expiresAtMs, flags, space.nowMs);
@@ -78,8 +78,8 @@ function resultCodeOf(before: number | undefined, expiresAtMs: number, flags: nu
 }
 
 /**
- * Values: fields. Returns, per field, -2 if it is missing, -1 if it has no expiry, else its TTL in
- * milliseconds or, with `asTime`, its expiry time.
+ * Returns, per field, -2 if it is missing, -1 if it has no expiry, else its TTL in milliseconds or, with
+ * `asTime`, its expiry time.
  */
 export const hashExpiry: Execute = (space, operation) => {
   const { keys, values, flags } = operation;

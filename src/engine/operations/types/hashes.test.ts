@@ -1,9 +1,10 @@
 import fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
 import type { Plain } from "../../../../tests/support/node/ask.ts";
+import { byPosition } from "../../../../tests/support/node/by-position.ts";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
-import { Code, operation } from "../../keyspace/operation.ts";
+import { Code } from "../../keyspace/operation.ts";
 import { PackedCursor } from "../../keyspace/packed.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
@@ -47,14 +48,14 @@ test("a hash matches a Map under random changes, on the owner and the replica", 
             const sum = /^\d{1,9}$/.test(before) ? Number(before) + 5 : undefined;
             if (sum !== undefined) model.set(field, String(sum));
             expected.push(sum ?? { failure: "ERR hash value is not an integer" });
-            return operation(Code.hashAdd, [bytes("k")], { values: all(field, value) });
+            return byPosition(Code.hashAdd, [bytes("k")], { values: all(field, value) });
           }
           const { size } = model;
           for (const field of given) kind === "set" ? model.set(field, value) : model.delete(field);
           expected.push(Math.abs(model.size - size));
           return kind === "set"
-            ? operation(Code.hashSet, [bytes("k")], { values: given.flatMap((one) => all(one, value)) })
-            : operation(Code.removeMembers, [bytes("k")], { flags: Type.hash, values: all(...given) });
+            ? byPosition(Code.hashSet, [bytes("k")], { values: given.flatMap((one) => all(one, value)) })
+            : byPosition(Code.removeMembers, [bytes("k")], { flags: Type.hash, values: all(...given) });
         });
         expect(pair.run(...operations)).toEqual(expected);
         expect(fields()).toEqual(Object.fromEntries(model));
@@ -67,10 +68,10 @@ test("a hash matches a Map under random changes, on the owner and the replica", 
 
 test("changing fields of a large hash replicates only those fields, also within a batch", () => {
   for (let i = 0; i < 500; i++) pair.one(Code.hashSet, ["k"], { values: all(`field-${i}`, "value") });
-  const set = operation(Code.hashSet, [bytes("k")], { values: all("field-250", "another value") });
+  const set = byPosition(Code.hashSet, [bytes("k")], { values: all("field-250", "another value") });
   pair.run(set);
   expect(pair.effectBytes).toBeLessThan(50);
-  pair.run(set, operation(Code.removeMembers, [bytes("k")], { flags: Type.hash, values: all("field-3") }));
+  pair.run(set, byPosition(Code.removeMembers, [bytes("k")], { flags: Type.hash, values: all("field-3") }));
   expect(pair.effectBytes).toBeLessThan(100);
 });
 

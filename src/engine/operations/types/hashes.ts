@@ -2,6 +2,7 @@
 import { Type } from "../../../storage/extension.ts";
 import { integerOf, smallIntegerAt, sumOf } from "../../../storage/integer.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import { answerBytesMax, Edit, PackedCursor, tooMany } from "../../keyspace/packed.ts";
@@ -17,7 +18,7 @@ export const onlyIfNewField = 1;
 
 const edit = new Edit();
 
-/** Values: field-value pairs. Returns the number of new fields. */
+/** Returns the number of new fields. */
 export const hashSet: Execute = (space, { keys, values, flags }) =>
   setFields(space, keys[0]!, values, { onlyIfNew: flags === onlyIfNewField, keepsExpiry: false });
 
@@ -70,12 +71,13 @@ function setOne(space: Keyspace, key: Key, found: Span, field: Span, value: Span
   return change(space, key, Type.hash, found, edit) ?? (isThere ? 0 : 1);
 }
 
-/** Value: a field. Returns its value, or null. */
-export const hashGet: Execute = (space, { keys, values }) => fieldOf(space, keys[0]!, values[0]!);
+/** Returns the field's value, or null. */
+export const hashGet: Execute = (space, { keys, values }) =>
+  fieldOf(space, keys[0]!, values[At.hashGet.field]!);
 
-/** Value: a field. Returns the length of its value in bytes, or null. */
+/** Returns the length of the field's value in bytes, or null. */
 export const hashLength: Execute = (space, { keys, values }) => {
-  const value = fieldOf(space, keys[0]!, values[0]!);
+  const value = fieldOf(space, keys[0]!, values[At.hashLength.field]!);
   return value instanceof Span ? value.length : value;
 };
 
@@ -87,7 +89,7 @@ function fieldOf(space: Keyspace, key: Key, field: Span): Span | Failure | null 
   return all.find(field) ? found.of(all.bytes, all.valueFrom, all.end) : null;
 }
 
-/** Values: fields. Returns the value of each, or null. */
+/** Returns the value of each field, or null. */
 export const hashGetEach: Execute = (space, operation) => {
   const { keys, values } = operation;
   const found = collectionOf(space, keys[0]!, Type.hash);
@@ -107,27 +109,31 @@ export const hashGetEach: Execute = (space, operation) => {
   return sizeBytes > answerBytesMax ? tooMany : each;
 };
 
-/** Values: a field and a decimal integer increment. Returns the sum. */
+/** `delta` is a decimal integer. Returns the sum. */
 export const hashAdd: Execute = (space, { keys, values }) => {
-  const value = fieldOf(space, keys[0]!, values[0]!);
+  const field = values[At.hashAdd.field]!;
+  const delta = values[At.hashAdd.delta]!;
+  const value = fieldOf(space, keys[0]!, field);
   if (value !== null && !(value instanceof Span)) return value;
-  const small = (value === null ? 0 : smallIntegerOf(value)) + smallIntegerOf(values[1]!);
-  if (!Number.isNaN(small)) return setField(space, keys[0]!, values[0]!, String(small)) ?? small;
-  const sum = sumOf(value?.buffer, integerOf(values[1]!.buffer)!);
+  const small = (value === null ? 0 : smallIntegerOf(value)) + smallIntegerOf(delta);
+  if (!Number.isNaN(small)) return setField(space, keys[0]!, field, String(small)) ?? small;
+  const sum = sumOf(value?.buffer, integerOf(delta.buffer)!);
   if (sum === "not-an-integer") return { failure: "ERR hash value is not an integer" };
   if (sum === "out-of-range") return { failure: "ERR increment or decrement would overflow" };
-  return setField(space, keys[0]!, values[0]!, `${sum}`) ?? sum;
+  return setField(space, keys[0]!, field, `${sum}`) ?? sum;
 };
 
 /** Like {@link hashAdd}, for floating-point numbers. Returns the sum as a string. */
 export const hashAddFloat: Execute = (space, { keys, values }) => {
-  const value = fieldOf(space, keys[0]!, values[0]!);
+  const field = values[At.hashAddFloat.field]!;
+  const delta = values[At.hashAddFloat.delta]!;
+  const value = fieldOf(space, keys[0]!, field);
   if (value !== null && !(value instanceof Span)) return value;
   if ((value?.length ?? 0) > decimalBytesMax) return notAFloat;
-  const sum = addDecimals(value?.latin1 ?? "0", values[1]!.latin1);
+  const sum = addDecimals(value?.latin1 ?? "0", delta.latin1);
   if (sum === undefined) return notAFloat;
   if (sum === "infinite") return { failure: "ERR increment would produce NaN or Infinity" };
-  return setField(space, keys[0]!, values[0]!, sum) ?? spanOf(Buffer.from(sum, "latin1"));
+  return setField(space, keys[0]!, field, sum) ?? spanOf(Buffer.from(sum, "latin1"));
 };
 
 function smallIntegerOf({ bytes, from, to }: Span): number {

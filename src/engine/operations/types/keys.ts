@@ -6,6 +6,7 @@ import { clientKey } from "../../../storage/databases.ts";
 import { Flag, isLarge, Type, typeOf } from "../../../storage/extension.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import { type Key, keyOf, type Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
 import { fragmentsOf, headUnder } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
@@ -44,12 +45,10 @@ const workMax = 1_000_000;
 
 const noSuchKey: Result = { failure: "ERR no such key" };
 
-/**
- * Returns the number of keys that existed. With `Feature.sharedWindows`, a number above 0 is the deadline of a removal, in
- * milliseconds, which extends the shared window.
- */
+/** Returns the number of keys that existed. A deadline above 0 extends the shared window. */
 export const remove: Execute = (space, { keys, numbers }) => {
-  if ((numbers[0] ?? 0) > 0) space.host?.windows?.open(sharedWindowId, numbers[0]! + windowGraceMs, []);
+  const deadlineMs = numbers[At.delete.deadlineMs] ?? 0;
+  if (deadlineMs > 0) space.host?.windows?.open(sharedWindowId, deadlineMs + windowGraceMs, []);
   let count = 0;
   for (const key of keys) if (space.delete(key)) count++;
   return count;
@@ -62,14 +61,11 @@ export const exists: Execute = (space, { keys }) => {
   return count;
 };
 
-/**
- * Number: the expiry (see `engine/keyspace/expiry.ts`), or 0 to remove it. Flags: {@link ExpireFlag}. Returns
- * 1 if it was applied, else 0.
- */
+/** An expiry of 0 removes it. Flags: {@link ExpireFlag}. Returns 1 if it was applied, else 0. */
 export const expire: Execute = (space, { keys, numbers, flags }) => {
   const entry = space.peek(keys[0]!);
   if (entry === undefined) return 0;
-  const expiresAtMs = expiryAt(numbers[0]!, space.nowMs);
+  const expiresAtMs = expiryAt(numbers[At.expire.expiry]!, space.nowMs);
   const before = entry.expiresAtMs;
   if (expiresAtMs === 0 && before === 0) return 0;
   if ((flags & ExpireFlag.ifNone) !== 0 && before !== 0) return 0;
@@ -126,14 +122,14 @@ export const copy: Execute = (space, { keys, flags }) => {
   return 1;
 };
 
-/** MSETNX. Values: one per key. Returns 1 if all were set, or 0, setting none, if any key exists. */
+/** MSETNX. Returns 1 if all were set, or 0, setting none, if any key exists. */
 export const setAll: Execute = (space, { keys, values }) => {
   if (keys.some((key) => space.peek(key) !== undefined)) return 0;
   for (const [i, key] of keys.entries()) space.set(key, values[i]!, 0);
   return 1;
 };
 
-/** MSET. Values: one per key. Returns OK. */
+/** MSET. Returns OK. */
 export const setEach: Execute = (space, { keys, values }) => {
   for (let i = 0; i < keys.length; i++) space.set(keys[i]!, values[i]!, 0);
   return ok;
@@ -158,23 +154,22 @@ function watchedVersion(space: Keyspace, key: Key): number {
   return space.peek(key)?.writtenAt ?? space.absent.versionOf(space.hash(key), space.version);
 }
 
-/**
- * Undoes the writes made under the batch's slot lock. From feature level 4, a number gives the keys per page.
- * Returns a {@link Compensated}.
- */
+/** Undoes the writes made under the batch's slot lock. Returns a {@link Compensated}. */
 export const rollback: Execute = (space, { numbers }) =>
-  space.undo === undefined ? Compensated.impossible : compensate(space, space.undo, numbers[0]);
+  space.undo === undefined
+    ? Compensated.impossible
+    : compensate(space, space.undo, numbers[At.rollback.keysPerPage]);
 
 /**
- * Numbers: each key's version and, optionally, the epoch since which no write was lost, because versions
+ * Compares each key's version and, optionally, the epoch since which no write was lost, because versions
  * restart after a loss. Returns 1 if all are unchanged. Otherwise it returns 0, and the rest of the batch is
  * skipped.
  */
-export const guard: Execute = (space, { keys, numbers }) => {
-  const carried = space.carriedLsns(numbers[keys.length] ?? space.born);
+export const guard: Execute = (space, { keys, numbers: versions }) => {
+  const carried = space.carriedLsns(versions[keys.length] ?? space.born);
   const isSame = (key: Key, i: number): boolean =>
-    numbers[i]! + carried ===
-    (numbers[i]! < 0 ? watchedVersion(space, key) : (space.peek(key)?.writtenAt ?? 0));
+    versions[i]! + carried ===
+    (versions[i]! < 0 ? watchedVersion(space, key) : (space.peek(key)?.writtenAt ?? 0));
   return (carried === 0 || keys.length > 0) && keys.every(isSame) ? 1 : 0;
 };
 
@@ -195,24 +190,19 @@ export const inspect: Execute = (space, { keys }) => {
 };
 
 /**
- * Numbers: the cursor (0 to start) and an approximate count. Values:
- * - a glob pattern; empty matches all
- * - one byte for the `Type`; absent or empty matches any
- * - one byte for the database; default 0
- * - one byte for the `State`s; default fresh
- * - an empty value, to leave out unrestorable entries
- *
  * Returns the next cursor ({@link cursorEnd} at the end) and the keys without their database prefix. There
  * may be fewer than requested, because the pattern filters them and long keys or patterns end the page early.
  */
 export const scan: Execute = (space, { numbers, values }) => {
-  const [cursor, count] = numbers as [number, number];
-  const pattern = values[0]!.buffer;
-  const type = values[1]?.buffer[0];
-  const database = values[2]?.buffer[0] ?? 0;
+  const cursor = numbers[At.scan.cursor]!;
+  const count = numbers[At.scan.count]!;
+  const pattern = values[At.scan.pattern]!.buffer;
+  const type = values[At.scan.type]?.buffer[0];
+  const database = values[At.scan.database]?.buffer[0] ?? 0;
   if (space.store.sizeOf(database).keys === 0) return [cursorEnd, []];
-  const states = values[3]?.buffer[0];
-  const mayHide = values.length > 4 && space.store.keysWithTag(unrestorableTagBytes)?.length !== 0;
+  const states = values[At.scan.states]?.buffer[0];
+  const mayHide =
+    values.length > At.scan.hidesUnrestorable && space.store.keysWithTag(unrestorableTagBytes)?.length !== 0;
   const isSelected = (stored: Buffer, placed: PlacedEntry): boolean => {
     if (mayHide && isUnrestorable(placed.flags, placed.first(placed.flags & Flag.length))) return false;
     if (states === undefined) return true;
@@ -240,9 +230,10 @@ export const scan: Execute = (space, { numbers, values }) => {
   return [next, found];
 };
 
-/** Numbers: the cursor and an approximate count. Removes one page of entries and returns the next cursor. */
+/** Removes one page of entries and returns the next cursor. */
 export const flush: Execute = (space, { numbers }) => {
-  const [cursor, count] = numbers as [number, number];
+  const cursor = numbers[At.flush.cursor]!;
+  const count = numbers[At.flush.count]!;
   const found: Buffer[] = [];
   let sizeBytes = 0;
   const next = space.store.scan(
@@ -260,5 +251,6 @@ export const flush: Execute = (space, { numbers }) => {
   return next;
 };
 
-/** Value: one byte for the database, default 0. Returns its entry count, including expired entries not yet removed. */
-export const size: Execute = (space, { values }) => space.store.count(values[0]?.buffer[0] ?? 0);
+/** Returns the database's entry count, including expired entries not yet removed. */
+export const size: Execute = (space, { values }) =>
+  space.store.count(values[At.size.database]?.buffer[0] ?? 0);

@@ -8,10 +8,11 @@ export type Events = readonly [ifWritten: string, ifDeleted: string];
 
 /** Follows a write in its atomic batch. Without `events`, the write keeps its own notifications. */
 export function labelOf({ keys }: Operation, events?: Events): Operation {
-  return { ...operation(Code.label, [], { values: events?.map((name) => Buffer.from(name)) ?? [] }), keys };
+  const [ifWritten, ifDeleted] = events?.map((name) => Buffer.from(name)) ?? [];
+  return operation(Code.label, keys, { ifWritten, ifDeleted });
 }
 
-/** Values: {@link Events}, or none. Returns the number of changes that the batch has made. */
+/** Returns the number of changes that the batch has made. */
 export const label: Execute = (space, by) => {
   if (by.values.length > 0) {
     space.effects = space.effects.map((effect) => (isReserved(effect.key) ? effect : { ...effect, by }));

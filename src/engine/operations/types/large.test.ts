@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { deltaByPosition } from "../../../../tests/support/node/by-position.ts";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
 import { spanOf } from "../../../storage/span.ts";
@@ -8,7 +9,6 @@ import { valueSizeBytesMax } from "../../keyspace/limits.ts";
 import { Code } from "../../keyspace/operation.ts";
 import { PackedCursor, scoreBytes, tooMany, writeScore } from "../../keyspace/packed.ts";
 import { RangeFlag } from "./sorted-ranges.ts";
-import { deltaOf } from "./strings.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 const usual = { ...fragmentation };
@@ -175,7 +175,7 @@ test("a large collection's fragments follow it when it is overwritten, renamed, 
   pair.one(Code.expire, ["d"], { numbers: [pair.nowMs + 5] });
   pair.nowMs += 10;
   // An expired collection stays in the store until it is swept or overwritten.
-  expect(pair.one(Code.add, ["d"], deltaOf(1n))).toBe(1);
+  expect(pair.one(Code.add, ["d"], deltaByPosition(1n))).toBe(1);
   expect([pair.owner.size, pair.replica.size]).toEqual([2, 2]);
 });
 

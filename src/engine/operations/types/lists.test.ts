@@ -1,11 +1,12 @@
 import fc from "fast-check";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import type { OperationArguments } from "../../../../tests/support/node/by-position.ts";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
 import { spanOf } from "../../../storage/span.ts";
 import { firstNodeNumber, fragmentation, newId } from "../../keyspace/fragments.ts";
 import { Keyspace } from "../../keyspace/keyspace.ts";
-import { Code, type OperationArguments } from "../../keyspace/operation.ts";
+import { Code } from "../../keyspace/operation.ts";
 import { PackedCursor } from "../../keyspace/packed.ts";
 import { Ranks } from "../../keyspace/ranks.ts";
 import { wrongType } from "../../keyspace/result.ts";

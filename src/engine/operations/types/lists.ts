@@ -1,9 +1,10 @@
 /** Operations on lists. Results and failures match the corresponding Redis commands. */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanEquals, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { valueSizeBytesMax } from "../../keyspace/limits.ts";
-import { Code, type Operation } from "../../keyspace/operation.ts";
+import { Code, type Operation, operation } from "../../keyspace/operation.ts";
 import {
   answerMembersMax,
   countOf,
@@ -142,7 +143,7 @@ function placeOf(all: PackedCursor, count: number): number {
   return all.end;
 }
 
-/** Values: the elements to push, in order. Flags: {@link ListFlag}. Returns the new length. */
+/** Pushes the elements in order. Flags: {@link ListFlag}. Returns the new length. */
 export const listPush: Execute = (space, { keys, values, flags }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
@@ -153,20 +154,27 @@ export const listPush: Execute = (space, { keys, values, flags }) => {
   return list.splice([[at, at]], isLast ? values : [...values].reverse()) ?? count + values.length;
 };
 
-/** Numbers: the first and last index; negative ones count from the tail. Returns the packed elements. */
+/** Reads the members of a list or sorted set from rank `first` to rank `last`. */
+export function byRankOf(key: Uint8Array, type: number, first: number, last: number): Operation {
+  return type === Type.list
+    ? operation(Code.listRange, [key], { first, last })
+    : operation(Code.sortedRange, [key], { min: first, max: last });
+}
+
+/** Returns the packed elements. */
 export const listRange: Execute = (space, { keys, numbers }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
-  const [first, end] = ranksIn(numbers, list.count);
+  const [first, end] = ranksIn(numbers[At.listRange.first]!, numbers[At.listRange.last]!, list.count);
   return end - first > answerMembersMax ? tooMany : list.slice(first, end);
 };
 
-/** Numbers: a range as for {@link listRange}. Removes all elements outside it. Returns OK. */
+/** Removes all elements outside the range. Returns OK. */
 export const listTrim: Execute = (space, { keys, numbers }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
   const { count } = list;
-  const [first, end] = ranksIn(numbers, count);
+  const [first, end] = ranksIn(numbers[At.listTrim.first]!, numbers[At.listTrim.last]!, count);
   if (count > 0 && end - first === count) {
     space.signal(keys[0]!);
     return ok;
@@ -177,15 +185,15 @@ export const listTrim: Execute = (space, { keys, numbers }) => {
 };
 
 /**
- * Number: a count. Flags: {@link ListFlag}. Pops elements from the first existing list. Returns that key's
- * index and the packed elements, or null if no list exists.
+ * Flags: {@link ListFlag}. Pops elements from the first existing list. Returns that key's index and the packed
+ * elements, or null if no list exists.
  */
 export const listTake: Execute = (space, { keys, numbers, flags }) => {
   for (const [i, key] of keys.entries()) {
     const list = List.under(space, key);
     if (list === undefined) return wrongType;
     if (list.count === 0) continue;
-    const count = Math.min(numbers[0]!, list.count);
+    const count = Math.min(numbers[At.listTake.count]!, list.count);
     if (count > answerMembersMax) return tooMany;
     const first = (flags & ListFlag.last) === 0 ? 0 : list.count - count;
     const taken = Buffer.from(list.slice(first, first + count).buffer);
@@ -195,40 +203,38 @@ export const listTake: Execute = (space, { keys, numbers, flags }) => {
   return null;
 };
 
-/** Number: an index. Value: the element that replaces the one there. Returns OK. */
+/** Replaces the element at the index. Returns OK. */
 export const listSet: Execute = (space, { keys, values, numbers }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
   if (list.count === 0) return { failure: "ERR no such key" };
-  const rank = numbers[0]! < 0 ? numbers[0]! + list.count : numbers[0]!;
+  const index = numbers[At.listSet.index]!;
+  const rank = index < 0 ? index + list.count : index;
   if (rank < 0 || rank >= list.count) return { failure: "ERR index out of range" };
-  return list.splice([[rank, rank + 1]], values) ?? ok;
+  return list.splice([[rank, rank + 1]], [values[At.listSet.element]!]) ?? ok;
 };
 
 /**
- * Values: a pivot, and the element to insert before its first occurrence (or after it, with `ListFlag.last`).
- * Returns the new length, 0 if the list is missing, or -1 if the pivot is.
+ * Inserts the element before the pivot's first occurrence (or after it, with `ListFlag.last`). Returns the new
+ * length, 0 if the list is missing, or -1 if the pivot is.
  */
 export const listInsert: Execute = (space, { keys, values, flags }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
   const { count } = list;
-  const [rank] = list.find(values[0]!, false);
+  const [rank] = list.find(values[At.listInsert.pivot]!, false);
   if (rank === undefined) return count === 0 ? 0 : -1;
   const at = flags === ListFlag.last ? rank + 1 : rank;
-  return list.splice([[at, at]], values.slice(1)) ?? count + 1;
+  return list.splice([[at, at]], [values[At.listInsert.element]!]) ?? count + 1;
 };
 
-/**
- * Value: the element to remove. Number: the maximum count; 0 removes all occurrences, and a negative count
- * starts at the tail. Returns how many were removed.
- */
+/** Returns how many occurrences were removed. */
 export const listRemove: Execute = (space, { keys, values, numbers }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
-  const [count] = numbers as [number];
+  const count = numbers[At.listRemove.count]!;
   const ranges: Range[] = [];
-  for (const rank of list.find(values[0]!, count < 0)) {
+  for (const rank of list.find(values[At.listRemove.element]!, count < 0)) {
     ranges.push([rank, rank + 1]);
     if (ranges.length === Math.abs(count)) break;
     if (list.isLarge && ranges.length > touchedMax) return tooMany;
@@ -236,17 +242,16 @@ export const listRemove: Execute = (space, { keys, values, numbers }) => {
   return list.splice(count < 0 ? ranges.reverse() : ranges) ?? ranges.length;
 };
 
-/**
- * LPOS. Value: the element. Numbers: the occurrence to start at (from the tail if negative), how many to
- * return (0 for all), and how many elements to examine (0 for all). Returns the indexes of the matches.
- */
+/** LPOS. Returns the indexes of the matches. */
 export const listFind: Execute = (space, { keys, values, numbers }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
-  const [from, count, seenMax] = numbers as [number, number, number];
+  const from = numbers[At.listFind.rank]!;
+  const count = numbers[At.listFind.count]!;
+  const seenMax = numbers[At.listFind.seenMax]!;
   const ranks: number[] = [];
   let passed = 1;
-  for (const rank of list.find(values[0]!, from < 0, seenMax || undefined)) {
+  for (const rank of list.find(values[At.listFind.element]!, from < 0, seenMax || undefined)) {
     if (passed++ < Math.abs(from)) continue;
     ranks.push(rank);
     if (ranks.length === count) break;
@@ -259,32 +264,26 @@ export const listFind: Execute = (space, { keys, values, numbers }) => {
  * Keys: source and destination, which may be the same. Flags: {@link ListFlag}. Moves one element and returns
  * it, or null if the source is missing.
  */
-export const listMove: Execute = (space, operation) => {
-  const [from, to] = operation.keys as readonly [Key, Key];
+export const listMove: Execute = (space, request) => {
+  const [from, to] = request.keys as readonly [Key, Key];
   const list = List.under(space, from);
   if (list === undefined) return wrongType;
   if (list.count === 0) return null;
-  const last = operation.flags & ListFlag.last;
+  const last = request.flags & ListFlag.last;
   const first = last === 0 ? 0 : list.count - 1;
   const member = new PackedCursor(Type.list, list.slice(first, first + 1));
   member.next();
   const value = spanOf(Buffer.from(member.bytes.subarray(member.nameFrom, member.nameTo)));
-  const flags = (operation.flags & ListFlag.toLast) === 0 ? 0 : ListFlag.last;
+  const flags = (request.flags & ListFlag.toLast) === 0 ? 0 : ListFlag.last;
   // Push first, as Redis does, so that rotating a one-element list doesn't delete the key.
-  const pushed = executeAs(space, listPush, {
-    code: Code.listPush,
-    keys: [to],
-    values: [value],
-    numbers: [],
-    flags,
-  });
+  const pushed = executeAs(space, listPush, operation(Code.listPush, [to], { flags, elements: [value] }));
   if (isFailure(pushed)) return pushed;
-  executeAs(space, listTake, { code: Code.listTake, keys: [from], values: [], numbers: [1], flags: last });
+  executeAs(space, listTake, operation(Code.listTake, [from], { flags: last, count: 1 }));
   return value;
 };
 
 /** Executes a sub-operation and attributes the changes to it, for keyspace notifications. */
-function executeAs(space: Keyspace, execute: Execute, operation: Operation): Result {
-  space.by = operation;
-  return execute(space, operation);
+function executeAs(space: Keyspace, execute: Execute, part: Operation): Result {
+  space.by = part;
+  return execute(space, part);
 }

@@ -5,11 +5,12 @@
  */
 import { Flag } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import type { Entry } from "../../keyspace/entry.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { noBytes } from "../../keyspace/limits.ts";
-import { Code, type Operation, operation, type Request } from "../../keyspace/operation.ts";
+import { Code, layouts, type Operation, operation, type Request } from "../../keyspace/operation.ts";
 import type { Result } from "../../keyspace/result.ts";
 import { copyOfFound, type Found, foundOf, resultOf } from "./entries.ts";
 import {
@@ -68,8 +69,12 @@ export function loadOf(key: Uint8Array, load: LoadRequest): Operation {
   const { holder = "", call, lifeMs, waitMs, eager, waitsForLoad, reader = -1 } = load;
   return operation(Code.load, [key], {
     flags: load.isForced === true ? forced : waitsForLoad ? 1 : 0,
-    numbers: [call, lifeMs, waitMs, eager, reader],
-    values: [Buffer.from(holder, "latin1")],
+    call,
+    lifeMs,
+    waitMs,
+    eager,
+    reader,
+    holder: Buffer.from(holder, "latin1"),
   });
 }
 
@@ -81,15 +86,20 @@ const noHolder = [spanOf(noBytes)];
  * Combines a `get`, `find` or `nearFind` with the load that would follow its miss. A hit has the result of the read, as
  * does any answer from a replica. {@link isLoaded} tells the results apart.
  */
-export function readOrLoadOf(
-  { code, keys, numbers }: Operation,
-  { call, lifeMs, eager }: LoadTerms,
-): Operation {
+export function readOrLoadOf(read: Operation, { call, lifeMs, eager }: LoadTerms): Operation {
+  const { code, keys } = read;
+  // Filled by position, because `operation` would look up each name on this hot path.
+  const numbers = new Array<number>(layouts[Code.load]!.numbers.length);
+  numbers[At.load.call] = call;
+  numbers[At.load.lifeMs] = lifeMs;
+  numbers[At.load.waitMs] = 0;
+  numbers[At.load.eager] = eager;
+  numbers[At.load.reader] = code === Code.nearFind ? read.numbers[At.nearFind.reader]! : -1;
   return {
     code: Code.load,
     keys,
     values: noHolder,
-    numbers: [call, lifeMs, 0, eager, code === Code.nearFind ? numbers[0]! : -1],
+    numbers,
     flags: code === Code.get ? afterGet : afterFind,
   };
 }
@@ -114,12 +124,12 @@ export function withHolder(request: Request, holder: string): Request {
 
 /** Whether the load has a {@link LoadRequest.reader}. */
 export function hasReader({ numbers }: Operation): boolean {
-  return numbers[4]! >= 0;
+  return numbers[At.load.reader]! >= 0;
 }
 
 /** The same load with another {@link LoadRequest.reader}. */
 export function withReader(load: Operation, reader = -1): Operation {
-  return { ...load, numbers: load.numbers.with(4, reader) };
+  return { ...load, numbers: load.numbers.with(At.load.reader, reader) };
 }
 
 /** The same result of {@link load}, with its entry replaced by what `change` returns. */
@@ -163,8 +173,12 @@ const afterFind = 5;
 export function waitUntilRemoved(key: Uint8Array, waitMs: number): Operation {
   return operation(Code.load, [key], {
     flags: untilRemoved,
-    numbers: [0, 0, waitMs, 0, -1],
-    values: [noBytes],
+    call: 0,
+    lifeMs: 0,
+    waitMs,
+    eager: 0,
+    reader: -1,
+    holder: noBytes,
   });
 }
 
@@ -175,14 +189,17 @@ export function mayBlock(request: Request): boolean {
 
 /** How long the request may wait at the owner. */
 export function blockingMsOf(request: Request): number {
-  return request.code === Code.load || request.code === Code.takeTurn ? request.numbers[2]! : 0;
+  if (request.code === Code.load) return request.numbers[At.load.waitMs]!;
+  return request.code === Code.takeTurn ? request.numbers[At.takeTurn.waitMs]! : 0;
 }
 
 /** {@link loadOf} builds the operation, and {@link loadedOf} decodes its result. */
 export const load: Execute = (space, request) => {
   const { keys, numbers, flags } = request;
   const key = keys[0]!;
-  const [, , waitMs, eager, reader] = numbers as LoadNumbers;
+  const waitMs = numbers[At.load.waitMs]!;
+  const eager = numbers[At.load.eager]!;
+  const reader = numbers[At.load.reader]!;
   if (flags === untilRemoved) return awaitChange(space, key, waitMs);
   if (flags === afterGet) {
     const value = get(space, request);
@@ -197,15 +214,15 @@ export const load: Execute = (space, request) => {
   return flags === afterFind ? found : [Status.hit, 0, 0, found];
 };
 
-type LoadNumbers = readonly [call: number, lifeMs: number, waitMs: number, eager: number, reader: number];
-
 function beginOrJoin(
   space: Keyspace,
   { keys, numbers, values, flags }: Operation,
   entry: Entry | undefined,
 ): Result {
-  const [call, lifeMs, waitMs] = numbers as LoadNumbers;
-  const holder = values[0]!.buffer.toString("latin1");
+  const call = numbers[At.load.call]!;
+  const lifeMs = numbers[At.load.lifeMs]!;
+  const waitMs = numbers[At.load.waitMs]!;
+  const holder = values[At.load.holder]!.buffer.toString("latin1");
   const found = entry === undefined ? null : resultOf(space, entry);
   const { loads } = space;
   const name = nameOf(keys[0]!);
@@ -265,14 +282,19 @@ export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonmen
   const { outcome, basis = Basis.source, message = "", cause, backoffMs = 0 } = abandonment;
   return operation(Code.abandon, [key], {
     flags: Outcome[outcome] | (basis === Basis.source ? 0 : nestedFlag),
-    numbers: [token.ownershipEpoch, token.id, backoffMs],
-    values: (cause === undefined ? [message] : [message, cause]).map((text) => Buffer.from(text, "utf8")),
+    ownershipEpoch: token.ownershipEpoch,
+    id: token.id,
+    backoffMs,
+    message: Buffer.from(message),
+    cause: cause === undefined ? undefined : Buffer.from(cause),
   });
 }
 
 /** See {@link abandonOf}. Returns 1 if the token was valid and the load overlaps no removal, else 0. */
 export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
-  const [ownershipEpoch, id, backoffMs] = numbers as readonly [number, number, number];
+  const ownershipEpoch = numbers[At.abandon.ownershipEpoch]!;
+  const id = numbers[At.abandon.id]!;
+  const backoffMs = numbers[At.abandon.backoffMs]!;
   const running = ownershipEpoch === space.ownershipEpoch ? space.loads.end(id) : undefined;
   if (running === undefined) return 0;
   if (!running.isVoid) space.loads.failed(nameOf(keys[0]!), backoffMs);

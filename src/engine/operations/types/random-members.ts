@@ -1,6 +1,7 @@
 /** Random sampling of a collection's members. */
 import { Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { inRedisOrder } from "../../keyspace/integer-sets.ts";
 import { answerBytesMaxOf, answerMembersMax, offsetsOf, tooMany } from "../../keyspace/packed.ts";
 import { type Failure, wrongType } from "../../keyspace/result.ts";
@@ -14,11 +15,12 @@ const repeatedMax = 100_000;
 /** Limits the sample size from a large collection. Each member takes one or two microseconds. */
 export const drawnMax = 16_384;
 
-/** Numbers: the count (negative to allow repeats), and a random seed from 0 to 1. Returns the packed sample. */
+/** Returns the packed sample. */
 export const randomMembers: Execute = (space, { keys, numbers, flags }) => {
   const found = collectionOf(space, keys[0]!, flags);
   if (found === undefined) return wrongType;
-  const [count, seed] = numbers as [number, number];
+  const count = numbers[At.randomMembers.count]!;
+  const seed = numbers[At.randomMembers.seed]!;
   if (space.isLarge) return drawFrom(Large.of(space, keys[0]!, flags, found), count, seed);
   return choose(flags, found, count, seed);
 };

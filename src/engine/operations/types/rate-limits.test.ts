@@ -12,8 +12,8 @@ const text = (value: string) => Buffer.from(value);
 /** What releases before feature level 6 send for a call. */
 const batch = [
   putOf(key, text("0"), { expiry, isCounter: true, if: "absent" }),
-  operation(Code.add, [key], { numbers: [1] }),
-  operation(Code.expire, [key], { numbers: [expiry], flags: ExpireFlag.ifNone }),
+  operation(Code.add, [key], { delta: 1 }),
+  operation(Code.expire, [key], { expiry: expiry, flags: ExpireFlag.ifNone }),
   ofKey(Code.expiry, key),
 ];
 
@@ -26,7 +26,7 @@ test.each<[string, Operation[]]>([
   ["a stale number", [putOf(key, text("7"), { expiry, staleMs: 5_000 }), ofKey(Code.outdate, key)]],
   ["the largest integer", [setOf(key, text("9223372036854775807"), expiry)]],
   ["text", [setOf(key, text("seven"), 0)]],
-  ["a set", [operation(Code.setAdd, [key], { values: [text("7")] })]],
+  ["a set", [operation(Code.setAdd, [key], { names: [text("7")] })]],
 ])("a call that finds %s has the result and effect of the earlier releases' batch", (_, before) => {
   const [old, current] = [new PartitionPair(), new PartitionPair()];
   for (const pair of [old, current]) {

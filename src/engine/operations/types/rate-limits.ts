@@ -2,6 +2,7 @@
 
 import { isCounter } from "../../../storage/extension.ts";
 import type { Key } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { fromNow, ttlMsAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Code, type Operation, operation } from "../../keyspace/operation.ts";
@@ -43,9 +44,13 @@ const zero = Buffer.from("0");
 
 /** Counts the reports and, unless `expiry` is 0, one more call, which starts a window with that expiry if there is none. */
 export function countOf(key: Uint8Array, expiry: number, report?: Report, early?: EarlyReport): Operation {
-  const numbers = [expiry, report?.calls ?? 0, report?.windowId ?? -1];
   return operation(Code.countCalls, [key], {
-    numbers: early === undefined ? numbers : numbers.concat(early.windowMs, early.startAgeMs, early.agesMs),
+    expiry,
+    calls: report?.calls ?? 0,
+    windowId: report?.windowId ?? -1,
+    windowMs: early?.windowMs,
+    startAgeMs: early?.startAgeMs,
+    agesMs: early?.agesMs ?? [],
   });
 }
 
@@ -68,12 +73,10 @@ export function windowCountOf(result: Result): WindowCount {
  */
 export const countCalls: Execute = (space, { keys, numbers }) => {
   const key = keys[0]!;
-  const [callExpiry, reported, windowId, windowMs = 0] = numbers as readonly [
-    number,
-    number,
-    number,
-    number?,
-  ];
+  const callExpiry = numbers[At.countCalls.expiry]!;
+  const reported = numbers[At.countCalls.calls]!;
+  const windowId = numbers[At.countCalls.windowId]!;
+  const windowMs = numbers[At.countCalls.windowMs] ?? 0;
   const found = space.peek(key);
   const foundId = found?.expiresAtMs;
   const isSameWindow = foundId === windowId;
@@ -88,7 +91,7 @@ export const countCalls: Execute = (space, { keys, numbers }) => {
     store(found.stored, found.expiresAtMs);
   const sum = step(space, add, { code: Code.add, keys, values: [], numbers: [calls], flags: 0 });
   // Another command has stored the counter without an expiry.
-  if (foundId === 0) step(space, expire, operation(Code.expire, [key.buffer], { numbers: [expiry] }));
+  if (foundId === 0) step(space, expire, operation(Code.expire, [key.buffer], { expiry }));
   const expiresAtMs = space.peek(key)?.expiresAtMs ?? 0;
   const result = [sum, ttlMsAt(expiresAtMs, space.nowMs), expiresAtMs, Number(isSameWindow)];
   return agesMs.length === 0 ? result : [...result, agesMs.length];
@@ -96,8 +99,10 @@ export const countCalls: Execute = (space, { keys, numbers }) => {
 
 /** The ages of the early calls that count. See {@link EarlyReport}. */
 function earlyAgesIn(space: Keyspace, key: Key, numbers: readonly number[]): number[] {
-  const [windowMs = 0, startAgeMs = 0, ...agesMs] = numbers.slice(3);
+  const agesMs = numbers.slice(At.countCalls.agesMs);
   if (agesMs.length === 0) return agesMs;
+  const windowMs = numbers[At.countCalls.windowMs]!;
+  const startAgeMs = numbers[At.countCalls.startAgeMs]!;
   const sinceEndMs = Math.floor(space.nowMs) - (space.peekAny(key)?.expiresAtMs ?? 0);
   const ageMsMax = sinceEndMs < 0 ? sinceEndMs + windowMs : Math.min(sinceEndMs, startAgeMs);
   return agesMs.filter((ageMs) => ageMs <= ageMsMax && ageMs < windowMs);

@@ -4,6 +4,7 @@
  */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, keyOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { reservedKey } from "../../keyspace/fragments.ts";
 import { Code, type Operation, operation } from "../../keyspace/operation.ts";
 import { flagged } from "../../keyspace/packed.ts";
@@ -15,12 +16,15 @@ const keptMs = 30 * 24 * 3_600_000;
 
 /** `version` is that of the log being replaced, or 0 if there is none. For `born`, see `Keyspace.born`. */
 export function logRestoreOf(log: Uint8Array, version: number, born: number): Operation {
-  return operation(Code.logRestore, [], { numbers: [version, born], values: [log] });
+  return operation(Code.logRestore, [], { version, born, log });
 }
 
 /** Returns the version of this write, or 0 if the log has changed. Like a failed guard, 0 ends the atomic batch. */
-export const logRestore: Execute = (space, { numbers: [version, born], values }) => {
+export const logRestore: Execute = (space, { numbers, values }) => {
+  const version = numbers[At.logRestore.version]!;
+  const born = numbers[At.logRestore.born]!;
   if (born !== space.born || version !== (space.peek(restoreLogKey)?.version ?? 0)) return 0;
-  space.setFlagged(restoreLogKey, flagged(Type.string, values[0]!.buffer, true), space.nowMs + keptMs);
+  const log = values[At.logRestore.log]!.buffer;
+  space.setFlagged(restoreLogKey, flagged(Type.string, log, true), space.nowMs + keptMs);
   return space.version;
 };

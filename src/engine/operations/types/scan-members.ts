@@ -4,6 +4,7 @@ import { globOf, globWork } from "../../../input/glob.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerBytesMax, integerOf } from "../../../storage/integer.ts";
 import { Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { type Column, columnOf } from "../../keyspace/hash-columns.ts";
 import { integerSetMembersMax } from "../../keyspace/integer-sets.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
@@ -28,16 +29,13 @@ const hashes = 2 ** 32;
 const listpackBytesMax = 8 * 1024;
 
 /**
- * Numbers: the cursor (0 to start) and an approximate count. Values: a glob pattern (empty matches all) and,
- * optionally, the one {@link Column} of a hash to return, which owners before 0.4.0 ignore.
- *
  * Returns the next cursor (0 at the end) and the packed members whose hashes lie between the two cursors. A
  * member that exists throughout the scan is therefore always returned. As in Redis, a small collection is
  * returned whole, whatever the cursor.
  */
 export const scanMembers: Execute = (space, operation) => {
   const page = pageOf(space, operation);
-  const column = operation.values[1]?.latin1 as Column | undefined;
+  const column = operation.values[At.scanMembers.column]?.latin1 as Column | undefined;
   return column === undefined || isFailure(page) ? page : [page[0], columnOf(page[1], column)];
 };
 
@@ -46,8 +44,9 @@ type Page = readonly [cursor: number, members: Span];
 function pageOf(space: Keyspace, { keys, numbers, values, flags }: Operation): Page | Failure {
   const found = collectionOf(space, keys[0]!, flags);
   if (found === undefined) return wrongType;
-  const [cursor, wanted] = numbers as [number, number];
-  const pattern = values[0]!.buffer;
+  const cursor = numbers[At.scanMembers.cursor]!;
+  const wanted = numbers[At.scanMembers.count]!;
+  const pattern = values[At.scanMembers.pattern]!.buffer;
   if (space.isLarge) return scanLarge(Large.of(space, keys[0]!, flags, found), cursor, wanted, pattern);
   const count = countOf(flags, found);
   const pageMembers = Math.max(wanted, pageMembersMin, count / pagesMax);

@@ -1,10 +1,11 @@
 /** Operations on sets. Results and failures match the corresponding Redis commands. */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { inRedisOrder } from "../../keyspace/integer-sets.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
-import { Code } from "../../keyspace/operation.ts";
+import { Code, operation } from "../../keyspace/operation.ts";
 import { Edit, offsetsOf, PackedCursor, tooMany } from "../../keyspace/packed.ts";
 import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
 import { change, collectionOf, removeMembers } from "./collections.ts";
@@ -14,7 +15,7 @@ import type { Execute } from "./strings.ts";
 
 const edit = new Edit();
 
-/** Values: names. Returns the number of new members. */
+/** Returns the number of new members. */
 export const setAdd: Execute = (space, { keys, values }) => addMembers(space, keys[0]!, values);
 
 function addMembers(space: Keyspace, key: Key, values: readonly Span[]): number | Failure {
@@ -40,11 +41,12 @@ function addMembers(space: Keyspace, key: Key, values: readonly Span[]): number 
   return change(space, key, Type.set, found, edit) ?? added;
 }
 
-/** Numbers: the count, and a random seed from 0 to 1. Removes random members and returns them packed. */
+/** Removes random members and returns them packed. */
 export const setPop: Execute = (space, { keys, numbers }) => {
   const found = collectionOf(space, keys[0]!, Type.set);
   if (found === undefined) return wrongType;
-  const [count, drawn] = numbers as [number, number];
+  const count = numbers[At.setPop.count]!;
+  const drawn = numbers[At.setPop.seed]!;
   if (space.isLarge) return popFrom(Large.of(space, keys[0]!, Type.set, found), keys[0]!, count, drawn);
   const offsets = offsetsOf(Type.set, found);
   const all = offsets.length - 1;
@@ -75,23 +77,22 @@ function popFrom(large: Large, key: Key, count: number, drawn: number): Result {
   const names: Span[] = [];
   const all = new PackedCursor(Type.set, popped);
   while (all.next()) names.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
-  const { keys, values, flags } = { keys: [key], values: names, flags: Type.set };
-  removeMembers(space, { code: Code.removeMembers, keys, values, numbers: [], flags });
+  removeMembers(space, operation(Code.removeMembers, [key], { flags: Type.set, names }));
   return popped;
 }
 
-/** Keys: source, destination. Value: a name. Returns 1 if the member was moved, else 0. */
-export const setMove: Execute = (space, operation) => {
-  const [from, to] = operation.keys as readonly [Key, Key];
-  const { values } = operation;
+/** Keys: source, destination. Returns 1 if the member was moved, else 0. */
+export const setMove: Execute = (space, { keys, values }) => {
+  const [from, to] = keys as readonly [Key, Key];
+  const name = values[At.setMove.name]!;
   const source = collectionOf(space, from, Type.set);
   if (source === undefined) return wrongType;
   if (source.length === 0) return 0;
-  const near = space.isLarge ? Large.of(space, from, Type.set, source).with(values[0]!) : source;
-  const isMember = new PackedCursor(Type.set, near).find(values[0]!);
+  const near = space.isLarge ? Large.of(space, from, Type.set, source).with(name) : source;
+  const isMember = new PackedCursor(Type.set, near).find(name);
   if (collectionOf(space, to, Type.set) === undefined) return wrongType;
   if (!isMember || from.buffer.equals(to.buffer)) return isMember ? 1 : 0;
-  const added = addMembers(space, to, values);
+  const added = addMembers(space, to, [name]);
   if (typeof added !== "number") return added;
-  return removeMembers(space, { ...operation, keys: [from], flags: Type.set });
+  return removeMembers(space, operation(Code.removeMembers, [from], { flags: Type.set, names: [name] }));
 };

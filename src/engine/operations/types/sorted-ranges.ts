@@ -4,9 +4,10 @@
  */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { boundaryAtScore } from "../../keyspace/boundaries.ts";
 import { compareNames } from "../../keyspace/names.ts";
-import type { Operation } from "../../keyspace/operation.ts";
+import { Code, type Operation, operation } from "../../keyspace/operation.ts";
 import {
   answerBytesMaxOf,
   answerMembersMax,
@@ -36,11 +37,7 @@ interface Range {
   readonly count: number;
 }
 
-/**
- * Numbers: the first and last rank (from the end if negative) or the minimum and maximum score, which
- * {@link RangeFlag} can make exclusive; then an offset and a count (all if negative). Values, for a range by
- * name: the bounds in Redis syntax. Returns the packed members in ascending order.
- */
+/** Returns the packed members in ascending order. Flags: {@link RangeFlag}. */
 export const sortedRange: Execute = (space, operation) => {
   const found = collectionOf(space, operation.keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;
@@ -95,13 +92,13 @@ function takeFrom(large: Large, key: Key, operation: Operation): Result {
 }
 
 /**
- * Number: a count. Pops the lowest members, or with `RangeFlag.reverse` the highest, from the first existing
- * sorted set. Returns that key's index and the packed members, or null if none exists.
+ * Pops the lowest members, or with `RangeFlag.reverse` the highest, from the first existing sorted set.
+ * Returns that key's index and the packed members, or null if none exists.
  */
-export const sortedPop: Execute = (space, operation) => {
-  for (const [i, key] of operation.keys.entries()) {
-    const numbers = [0, operation.numbers[0]! - 1];
-    const taken = sortedTake(space, { ...operation, keys: [key], numbers });
+export const sortedPop: Execute = (space, { keys, numbers, flags }) => {
+  const max = numbers[At.sortedPop.count]! - 1;
+  for (const [i, key] of keys.entries()) {
+    const taken = sortedTake(space, operation(Code.sortedTake, [key], { flags, min: 0, max }));
     if (!(taken instanceof Span)) return taken;
     if (taken.length > 0) return [i, taken];
   }
@@ -134,7 +131,9 @@ function rangeOf(found: Span, operation: Operation): Range {
 /** Fast path that doesn't compute the offset of every member. */
 function rangeByRank(found: Span, operation: Operation): Range {
   const count = countOf(Type.sortedSet, found);
-  const [first, end] = limited(ranksIn(operation.numbers, count, operation.flags), count, operation);
+  const { numbers, flags } = operation;
+  const ranks = ranksIn(numbers[At.sortedRange.min]!, numbers[At.sortedRange.max]!, count, flags);
+  const [first, end] = limited(ranks, count, operation);
   if (end <= first) return { members: new Span(), count: 0 };
   const all = new PackedCursor(Type.sortedSet, found);
   all.skip(first);
@@ -149,8 +148,8 @@ function limited(
   all: number,
   { numbers, flags }: Operation,
 ): [number, number] {
-  const offset = numbers[2] ?? 0;
-  const count = numbers[3] ?? -1;
+  const offset = numbers[At.sortedRange.offset] ?? 0;
+  const count = numbers[At.sortedRange.count] ?? -1;
   let first = bounds[0];
   let end = bounds[1];
   const taken = count < 0 ? all : count;
@@ -174,7 +173,8 @@ function boundsOf(
   const all = offsets.length - 1;
   const { bytes } = found;
   if ((flags & RangeFlag.byScore) !== 0) {
-    const [min, max] = numbers as readonly [number, number];
+    const min = numbers[At.sortedRange.min]!;
+    const max = numbers[At.sortedRange.max]!;
     const isBelow = (score: number): boolean =>
       score < min || (score === min && (flags & RangeFlag.aboveMin) !== 0);
     const isWithin = (score: number): boolean =>
@@ -192,15 +192,17 @@ function boundsOf(
 
 /** Like {@link boundsOf} for a large sorted set, by searching its tree. */
 function largeBoundsOf({ ranks, head }: Large, { numbers, values, flags }: Operation): [number, number] {
+  const low = numbers[At.sortedRange.min]!;
+  const high = numbers[At.sortedRange.max]!;
   if ((flags & RangeFlag.byScore) !== 0) {
-    const [low, high] = numbers as readonly [number, number];
     return [
       ranks.before(boundaryAtScore(low, (flags & RangeFlag.aboveMin) === 0)),
       ranks.before(boundaryAtScore(high, (flags & RangeFlag.belowMax) !== 0)),
     ];
   }
-  if ((flags & RangeFlag.byName) === 0) return ranksIn(numbers, head.count, flags);
-  const [min, max] = values as readonly [Span, Span];
+  if ((flags & RangeFlag.byName) === 0) return ranksIn(low, high, head.count, flags);
+  const min = values[At.sortedRange.minName]!;
+  const max = values[At.sortedRange.maxName]!;
   if (isEmptyRange(min, max)) return [0, 0];
   const name = new Span();
   const nameOf = ({ bytes, nameFrom, nameTo }: PackedCursor): Span => name.of(bytes, nameFrom, nameTo);
@@ -211,9 +213,7 @@ function largeBoundsOf({ ranks, head }: Large, { numbers, values, flags }: Opera
 }
 
 /** Converts inclusive Redis indexes to a half-open range within `all` members. The end may precede the start. */
-export function ranksIn(numbers: readonly number[], all: number, flags = 0): [number, number] {
-  const min = numbers[0]!;
-  const max = numbers[1]!;
+export function ranksIn(min: number, max: number, all: number, flags = 0): [number, number] {
   const first = Math.max(min < 0 ? min + all : min, 0);
   const end = Math.min(max < 0 ? max + all : max, all - 1) + 1;
   return (flags & RangeFlag.reverse) === 0 ? [first, end] : [all - end, all - first];
@@ -226,21 +226,22 @@ export function ranksIn(numbers: readonly number[], all: number, flags = 0): [nu
 function boundsByName(
   all: number,
   nameAt: (i: number) => Span,
-  [min, max]: Operation["values"],
+  values: readonly Span[],
   isReverse: boolean,
 ): [number, number] {
-  const isIn =
-    all > 0 && !isEmptyRange(min!, max!) && isFrom(nameAt(all - 1), min!) && isUpTo(nameAt(0), max!);
+  const min = values[At.sortedRange.minName]!;
+  const max = values[At.sortedRange.maxName]!;
+  const isIn = all > 0 && !isEmptyRange(min, max) && isFrom(nameAt(all - 1), min) && isUpTo(nameAt(0), max);
   if (!isIn) return [0, 0];
   let [first, end] = [0, all];
   if (isReverse) {
-    while (end > 0 && !isUpTo(nameAt(end - 1), max!)) end--;
+    while (end > 0 && !isUpTo(nameAt(end - 1), max)) end--;
     first = end;
-    while (first > 0 && isFrom(nameAt(first - 1), min!)) first--;
+    while (first > 0 && isFrom(nameAt(first - 1), min)) first--;
   } else {
-    while (first < all && !isFrom(nameAt(first), min!)) first++;
+    while (first < all && !isFrom(nameAt(first), min)) first++;
     end = first;
-    while (end < all && isUpTo(nameAt(end), max!)) end++;
+    while (end < all && isUpTo(nameAt(end), max)) end++;
   }
   return [first, end];
 }

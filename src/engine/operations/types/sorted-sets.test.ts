@@ -1,9 +1,10 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { byPosition } from "../../../../tests/support/node/by-position.ts";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
 import { spanOf } from "../../../storage/span.ts";
-import { Code, operation } from "../../keyspace/operation.ts";
+import { Code } from "../../keyspace/operation.ts";
 import { PackedCursor, scoreAt, scoreBytes, writeScore } from "../../keyspace/packed.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
@@ -82,7 +83,7 @@ test("a sorted set stays ordered by score and name under random changes, on the 
           const last = first < 0 && first + more >= 0 ? -1 : first + more;
           const end = last < 0 ? length + last + 1 : last + 1;
           model = model.filter((_, i) => i < from || i >= end);
-          pair.run(operation(Code.sortedTake, [bytes("k")], { numbers: [first, last, 0, -1] }));
+          pair.run(byPosition(Code.sortedTake, [bytes("k")], { numbers: [first, last, 0, -1] }));
         }
         expect(membersOf(pair, Type.sortedSet)).toEqual(model);
       }

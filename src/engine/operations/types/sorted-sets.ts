@@ -4,6 +4,7 @@
  */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { boundaryAt } from "../../keyspace/boundaries.ts";
 import { Fragment } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
@@ -31,8 +32,8 @@ const edit = new Edit();
 const notANumber: Failure = { failure: "ERR resulting score is not a number (NaN)" };
 
 /**
- * Values: name-score pairs. Flags: {@link AddFlag}. Returns the number of new members, plus updated ones with
- * `changed`. With `add`, returns the new score, or null if the conditions aren't met.
+ * Flags: {@link AddFlag}. Returns the number of new members, plus updated ones with `changed`. With `add`,
+ * returns the new score, or null if the conditions aren't met.
  */
 export const sortedAdd: Execute = (space, { keys, values, flags }) => {
   const found = collectionOf(space, keys[0]!, Type.sortedSet);
@@ -259,7 +260,7 @@ function scoreOf(score: number): Span {
   return spanOf(bytes);
 }
 
-/** Values: names. Returns the score of each, or null. */
+/** Returns the score of each name, or null. */
 export const sortedScores: Execute = (space, operation) => {
   const { keys, values } = operation;
   const found = collectionOf(space, keys[0]!, Type.sortedSet);
@@ -277,19 +278,20 @@ export const sortedScores: Execute = (space, operation) => {
   return names.eachOf(scores);
 };
 
-/** Value: a name. Flags: 1 to count from the end. Returns its zero-based rank, or null. */
+/** Flags: 1 to count from the end. Returns the member's zero-based rank, or null. */
 export const sortedRank: Execute = (space, { keys, values, flags }) => {
+  const name = values[At.sortedRank.name]!;
   const found = collectionOf(space, keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;
   if (space.isLarge) {
     const large = Large.of(space, keys[0]!, Type.sortedSet, found);
-    const near = new PackedCursor(Type.sortedSet, large.with(values[0]!));
-    if (!near.find(values[0]!)) return null;
-    const before = large.ranks.rankOf(near.score, values[0]!);
+    const near = new PackedCursor(Type.sortedSet, large.with(name));
+    if (!near.find(name)) return null;
+    const before = large.ranks.rankOf(near.score, name);
     return flags === 1 ? large.head.count - 1 - before : before;
   }
   const all = new PackedCursor(Type.sortedSet, found);
-  if (!all.find(values[0]!)) return null;
+  if (!all.find(name)) return null;
   const others =
     flags === 1 ? other.of(found.bytes, all.end, found.to) : other.of(found.bytes, found.from, all.from);
   return countOf(Type.sortedSet, others);

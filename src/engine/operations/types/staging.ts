@@ -8,10 +8,11 @@
 import { slotOf } from "../../../ring/partition-map/slots.ts";
 import { Flag, Type } from "../../../storage/extension.ts";
 import { type Key, keyOf, Span } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { expiryAt } from "../../keyspace/expiry.ts";
 import { headUnder, reservedKey } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
-import { Code, type Operation, ofKey, operation } from "../../keyspace/operation.ts";
+import { Code, type Operation, operation } from "../../keyspace/operation.ts";
 import { PackedCursor, scoreBytes, storeRefusal } from "../../keyspace/packed.ts";
 import { type Failure, isFailure, ok } from "../../keyspace/result.ts";
 import { hashSet } from "./hashes.ts";
@@ -25,11 +26,11 @@ import type { Execute } from "./strings.ts";
 const stagedMs = 1_000;
 const incomplete: Failure = { failure: "TRYAGAIN the result was lost before it was complete" };
 
-const adders: Readonly<Record<number, { readonly code: Code; readonly execute: Execute }>> = {
-  [Type.hash]: { code: Code.hashSet, execute: hashSet },
-  [Type.set]: { code: Code.setAdd, execute: setAdd },
-  [Type.sortedSet]: { code: Code.sortedAdd, execute: sortedAdd },
-  [Type.list]: { code: Code.listPush, execute: listPush },
+const adders: Readonly<Record<number, Execute>> = {
+  [Type.hash]: hashSet,
+  [Type.set]: setAdd,
+  [Type.sortedSet]: sortedAdd,
+  [Type.list]: listPush,
 };
 
 /** The operation that adds packed members to a collection, or appends them to a list. */
@@ -40,42 +41,45 @@ export function additionOf(key: Buffer, type: number, page: Span): Operation {
     if (type === Type.hash) values.push(new Span().of(all.bytes, all.valueFrom, all.end));
     else if (type === Type.sortedSet) values.push(new Span().of(all.bytes, all.from, all.from + scoreBytes));
   }
-  return { ...ofKey(adders[type]!.code, key), values, flags: type === Type.list ? ListFlag.last : 0 };
+  if (type === Type.list) return operation(Code.listPush, [key], { flags: ListFlag.last, elements: values });
+  if (type === Type.set) return operation(Code.setAdd, [key], { names: values });
+  return operation(type === Type.hash ? Code.hashSet : Code.sortedAdd, [key], { pairs: values });
 }
 
 /** `offset`: the number of members in earlier pages. */
 export function stageOf(key: Buffer, type: number, offset: number, page: Span): Operation {
-  return operation(Code.stage, [key], { flags: type, numbers: [offset], values: [page.buffer] });
+  return operation(Code.stage, [key], { flags: type, offset, page: page.buffer });
 }
 
 /** `count`: the number of members in all pages. `expiry`: see `engine/keyspace/expiry.ts`. */
 export function swapOf(key: Buffer, count: number, expiry: number): Operation {
-  return operation(Code.swap, [key], { numbers: [count, expiry] });
+  return operation(Code.swap, [key], { count, expiry });
 }
 
 /** Adds a page. The first one replaces whatever an abandoned command has left. */
-export const stage: Execute = (space, { keys, flags: type, numbers: [offset], values }) => {
-  const [staging, page] = [stagingKeyOf(keys[0]!), values[0]!];
+export const stage: Execute = (space, { keys, flags: type, numbers, values }) => {
+  const offset = numbers[At.stage.offset]!;
+  const [staging, page] = [stagingKeyOf(keys[0]!), values[At.stage.page]!];
   if (offset === 0) {
     const refusal = storeRefusal(type, page);
     if (refusal === undefined) Large.store(space, staging, type, page, Math.floor(space.nowMs) + stagedMs);
     return refusal ?? ok;
   }
-  if (!isStaged(space, staging, offset!)) return incomplete;
+  if (!isStaged(space, staging, offset)) return incomplete;
   const { hits, misses } = space;
-  const result = adders[type]!.execute(space, additionOf(staging.buffer, type, page));
+  const result = adders[type]!(space, additionOf(staging.buffer, type, page));
   // Internal lookups must not count as hits or misses.
   [space.hits, space.misses] = [hits, misses];
   return isFailure(result) ? result : ok;
 };
 
 /** Costs as much as deleting the old value, whatever the size of the new one. */
-export const swap: Execute = (space, { keys, numbers: [count, expiry] }) => {
+export const swap: Execute = (space, { keys, numbers }) => {
   const staging = stagingKeyOf(keys[0]!);
-  if (!isStaged(space, staging, count!)) return incomplete;
+  if (!isStaged(space, staging, numbers[At.swap.count]!)) return incomplete;
   const head = space.peek(staging)!.flagged();
   head.writeUInt32BE((head.readUInt32BE(0) & ~Flag.fragment) >>> 0);
-  const expiresAtMs = expiryAt(expiry!, space.nowMs);
+  const expiresAtMs = expiryAt(numbers[At.swap.expiry]!, space.nowMs);
   const isExpired = expiresAtMs !== 0 && expiresAtMs <= space.nowMs;
   space.remove(staging, !isExpired);
   space.setFlagged(keys[0]!, head, expiresAtMs);

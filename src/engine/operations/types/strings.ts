@@ -3,10 +3,11 @@
 import { Type } from "../../../storage/extension.ts";
 import { integerBytesMax, sumOf } from "../../../storage/integer.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
+import { At } from "../../arguments/fields.ts";
 import { expiryAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { expiresAtMsMax, noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
-import type { Operation } from "../../keyspace/operation.ts";
+import type { ArgumentsOf, Code, Operation } from "../../keyspace/operation.ts";
 import { ok, type Result, stringTooLong, wrongType } from "../../keyspace/result.ts";
 import { addDecimals, decimalBytesMax } from "./decimal.ts";
 
@@ -32,14 +33,14 @@ export const entry: Execute = (space, { keys }) => {
 };
 
 /**
- * Value: the new value. Number: an expiry, see `engine/keyspace/expiry.ts`. Flags: {@link SetFlag}. Returns
- * OK, or null if a condition isn't met. With `SetFlag.get`, returns the previous value.
+ * Flags: {@link SetFlag}. Returns OK, or null if a condition isn't met. With `SetFlag.get`, returns the
+ * previous value.
  */
 export const set: Execute = (space, { keys, values, numbers, flags }) => {
   const key = keys[0]!;
-  const value = values[0]!;
+  const value = values[At.set.value]!;
   if (flags === 0) {
-    space.set(key, value, expiryAt(numbers[0]!, space.nowMs));
+    space.set(key, value, expiryAt(numbers[At.set.expiry]!, space.nowMs));
     return ok;
   }
   const before = space.peek(key);
@@ -50,20 +51,18 @@ export const set: Execute = (space, { keys, values, numbers, flags }) => {
     ((flags & SetFlag.ifPresent) !== 0 && before === undefined);
   if (missed) return old;
   const keeps = (flags & SetFlag.keepExpiry) !== 0;
-  space.set(key, value, keeps ? (before?.expiresAtMs ?? 0) : expiryAt(numbers[0]!, space.nowMs));
+  space.set(key, value, keeps ? (before?.expiresAtMs ?? 0) : expiryAt(numbers[At.set.expiry]!, space.nowMs));
   return (flags & SetFlag.get) === 0 ? ok : old;
 };
 
-/**
- * Values: the new value and the expected one; without the latter, the key must be missing. Number: an expiry.
- * Returns 1 if stored, else 0.
- */
+/** Returns 1 if stored, else 0. */
 export const compareAndSet: Execute = (space, { keys, values, numbers }) => {
-  const [value, expected] = values as readonly [Span, Span | undefined];
+  const value = values[At.compareAndSet.value]!;
+  const expected = values[At.compareAndSet.expected];
   const before = space.peek(keys[0]!);
   const holds = expected === undefined ? before === undefined : before?.holds(expected.buffer) === true;
   if (!holds) return 0;
-  space.set(keys[0]!, value, expiryAt(numbers[0]!, space.nowMs));
+  space.set(keys[0]!, value, expiryAt(numbers[At.compareAndSet.expiry]!, space.nowMs));
   return 1;
 };
 
@@ -75,24 +74,25 @@ export const getDelete: Execute = (space, { keys }) => {
   return value;
 };
 
-/** Number: the new expiry (see `engine/keyspace/expiry.ts`), or 0 to remove it. Returns the value, or null. */
+/** An expiry of 0 removes it. Returns the value, or null. */
 export const getExpire: Execute = (space, { keys, numbers }) => {
   const value = copyOf(space.read(keys[0]!)?.buffer);
   if (space.type !== Type.string) return wrongType;
   if (value === null) return null;
-  const expiresAtMs = expiryAt(numbers[0]!, space.nowMs);
+  const expiresAtMs = expiryAt(numbers[At.getExpire.expiry]!, space.nowMs);
   if (expiresAtMs !== space.peek(keys[0]!)!.expiresAtMs) space.touch(keys[0]!, expiresAtMs);
   return value;
 };
 
-/** Value: the bytes to append. Returns the new length. */
+/** Returns the new length. */
 export const append: Execute = (space, { keys, values }) => {
+  const value = values[At.append.value]!;
   const length = space.lookUp(keys[0]!) ? space.valueBytes : undefined;
   if (space.isOpaque) return wrongType;
-  if ((length ?? 0) + values[0]!.length > valueSizeBytesMax) return stringTooLong;
-  if (length !== undefined) return space.patch(keys[0]!, length, 0, values[0]!);
-  space.set(keys[0]!, values[0]!, 0);
-  return values[0]!.length;
+  if ((length ?? 0) + value.length > valueSizeBytesMax) return stringTooLong;
+  if (length !== undefined) return space.patch(keys[0]!, length, 0, value);
+  space.set(keys[0]!, value, 0);
+  return value.length;
 };
 
 export const length: Execute = (space, { keys }) => {
@@ -100,17 +100,15 @@ export const length: Execute = (space, { keys }) => {
   return space.isOpaque ? wrongType : space.valueBytes;
 };
 
-/** Numbers: first and last byte, from the end if negative. */
 export const getRange: Execute = (space, { keys, numbers }) => {
   if (!space.lookUp(keys[0]!)) return spanOf(noBytes);
   if (space.isOpaque) return wrongType;
-  const { from, to } = rangeOf(space.valueBytes, numbers);
+  const { from, to } = rangeOf(space.valueBytes, numbers[At.getRange.first]!, numbers[At.getRange.last]!);
   return space.part(from, to);
 };
 
 /** Converts the indexes of {@link getRange} to the half-open range `[from, to)` in a value of `size` bytes. */
-export function rangeOf(size: number, numbers: readonly number[]): { from: number; to: number } {
-  let [first, last] = numbers as [number, number];
+export function rangeOf(size: number, first: number, last: number): { from: number; to: number } {
   if (first < 0 && last < 0 && first > last) return { from: 0, to: 0 };
   if (first < 0) first = Math.max(size + first, 0);
   if (last < 0) last = Math.max(size + last, 0);
@@ -118,10 +116,10 @@ export function rangeOf(size: number, numbers: readonly number[]): { from: numbe
   return first > last ? { from: 0, to: 0 } : { from: first, to: last + 1 };
 }
 
-/** Value: the bytes to write. Number: a non-negative offset. Returns the new length. */
+/** The offset must not be negative. Returns the new length. */
 export const setRange: Execute = (space, { keys, values, numbers }) => {
-  const place = numbers[0]!;
-  const bytes = values[0]!;
+  const place = numbers[At.setRange.offset]!;
+  const bytes = values[At.setRange.value]!;
   const before = space.lookUp(keys[0]!) ? space.valueBytes : undefined;
   if (space.isOpaque) return wrongType;
   const length = before ?? 0;
@@ -138,14 +136,14 @@ export const setRange: Execute = (space, { keys, values, numbers }) => {
   return added.length;
 };
 
-/** Number: the increment. If it has more than 15 digits, it is passed as an i64 value instead. Returns the sum. */
+/** Returns the sum. */
 export const add: Execute = (space, { keys, values, numbers }) => {
-  const [large] = values;
+  const large = values[At.add.largeDelta];
   if (large === undefined) {
-    const sum = space.addSmall(keys[0]!, numbers[0]!);
+    const sum = space.addSmall(keys[0]!, numbers[At.add.delta]!);
     if (!Number.isNaN(sum)) return sum;
   }
-  const delta = large?.buffer.readBigInt64BE(0) ?? BigInt(numbers[0]!);
+  const delta = large?.buffer.readBigInt64BE(0) ?? BigInt(numbers[At.add.delta]!);
   const before = space.peek(keys[0]!);
   if (before?.isOpaque === true) return wrongType;
   if ((before?.storedBytes ?? 0) > integerBytesMax) return notAnInteger;
@@ -155,10 +153,10 @@ export const add: Execute = (space, { keys, values, numbers }) => {
   return sum === "not-an-integer" ? notAnInteger : sum;
 };
 
-/** Builds the arguments of {@link add}. */
-export function deltaOf(delta: bigint): { numbers: number[]; values?: Buffer[] } {
+/** Builds the arguments of {@link add}. An increment of more than 15 digits is passed as an i64 value. */
+export function deltaOf(delta: bigint): ArgumentsOf<typeof Code.add> {
   const isSmall = delta > -(10n ** 15n) && delta < 10n ** 15n;
-  return isSmall ? { numbers: [Number(delta)] } : { numbers: [0], values: [integerBytes(delta)] };
+  return isSmall ? { delta: Number(delta) } : { delta: 0, largeDelta: integerBytes(delta) };
 }
 
 export function integerBytes(value: bigint): Buffer {
@@ -167,13 +165,13 @@ export function integerBytes(value: bigint): Buffer {
   return bytes;
 }
 
-/** Value: a decimal increment. Returns the sum as a string. */
+/** `delta` is a decimal number. Returns the sum as a string. */
 export const addFloat: Execute = (space, { keys, values }) => {
   space.lookUp(keys[0]!);
   const before = space.peek(keys[0]!);
   if (before?.isOpaque === true) return wrongType;
   if ((before?.storedBytes ?? 0) > decimalBytesMax) return notAFloat;
-  const sum = addDecimals(before?.value.toString("latin1") ?? "0", values[0]!.buffer.toString("latin1"));
+  const sum = addDecimals(before?.value.toString("latin1") ?? "0", values[At.addFloat.delta]!.latin1);
   if (sum === undefined) return notAFloat;
   if (sum === "infinite") return { failure: "ERR increment would produce NaN or Infinity" };
   const value = Buffer.from(sum, "latin1");

@@ -1,7 +1,13 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { systemRuntime } from "../../../base/runtime.ts";
-import { atomicBatchOf, Code, ofKey, type Request } from "../../../engine/keyspace/operation.ts";
+import {
+  atomicBatchOf,
+  Code,
+  ofKey,
+  type PlainCode,
+  type Request,
+} from "../../../engine/keyspace/operation.ts";
 import { mayChange } from "../../../engine/operations/execute.ts";
 import { spanOf } from "../../../storage/span.ts";
 import { type Attempt, ResultWindow, unreadBytesMax } from "./result-window.ts";
@@ -10,7 +16,7 @@ const value = spanOf(Buffer.alloc(unreadBytesMax / 2));
 const keysOf = (request: Request) =>
   ("parts" in request ? request.parts : [request]).map(({ keys }) => keys[0]!.latin1);
 
-function requestOf(code: Code, keys: string): Request {
+function requestOf(code: PlainCode, keys: string): Request {
   const parts = [...keys].map((key) => ofKey(code, Buffer.from(key)));
   return parts.length === 1 ? parts[0]! : atomicBatchOf(parts);
 }

@@ -17,7 +17,8 @@ export function onFieldExpiry(context: RedisContext, key: Buffer, expired: () =>
   let isCancelled = false;
   let timer: Timer | undefined;
   if (supports(ring?.featureLevel ?? 0, Feature.fieldExpiryTracking)) {
-    service.execute(operation(Code.hashExpiry, [Buffer.from(key)], { flags: nearest }), (error, result) => {
+    const asked = operation(Code.hashExpiry, [Buffer.from(key)], { flags: nearest, fields: [] });
+    service.execute(asked, (error, result) => {
       if (isCancelled) return;
       const [agoMs = 0, leftMs = 0] =
         error === undefined && Array.isArray(result) ? (result as number[]) : [];

@@ -60,7 +60,7 @@ const oneBit: Planner = ([, key, at, bit]) => {
   const [code, action] =
     bit === undefined ? [Code.getBitFields, Action.get] : [Code.setBitFields, Action.set];
   const access = encodeAccess({ action, overflow: Overflow.wrap, isSigned: false, bits: 1, offset, amount });
-  return planOfOne(operation(code, [key!], { values: [access] }), (out, result) =>
+  return planOfOne(operation(code, [key!], { accesses: [access] }), (out, result) =>
     out.integer(Number((result as readonly bigint[])[0])),
   );
 };
@@ -108,7 +108,7 @@ function bitFields(mayWrite: boolean): Planner {
     const writes = accesses.some(({ action }) => action !== Action.get);
     if (writes && !mayWrite) return "ERR BITFIELD_RO only supports the GET subcommand";
     const code = writes ? Code.setBitFields : Code.getBitFields;
-    return planOfOne(operation(code, [args[1]!], { values: accesses.map(encodeAccess) }));
+    return planOfOne(operation(code, [args[1]!], { accesses: accesses.map(encodeAccess) }));
   };
 }
 
@@ -119,7 +119,7 @@ const count: Planner = (args) => {
   if (first === undefined || last === undefined) return notAnInteger;
   const flags = unit === undefined ? 0 : units[wordOf(unit)];
   if (flags === undefined) return syntaxError;
-  return planOfOne(operation(Code.countBits, [key!], { flags, numbers: [first, last] }));
+  return planOfOne(operation(Code.countBits, [key!], { flags, first, last }));
 };
 
 const position: Planner = (args) => {
@@ -135,7 +135,7 @@ const position: Planner = (args) => {
   const last = end === undefined ? -1 : numberOf(end);
   if (last === undefined) return notAnInteger;
   const flags = inBits | (bit === 1 ? BitFlag.one : 0) | (end === undefined ? 0 : BitFlag.hasEnd);
-  return planOfOne(operation(Code.findBit, [key!], { flags, numbers: [first, last] }));
+  return planOfOne(operation(Code.findBit, [key!], { flags, first, last }));
 };
 
 function combination([, name, ...keys]: readonly Buffer[]): Plan | string {

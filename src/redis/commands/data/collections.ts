@@ -83,13 +83,13 @@ export function size(type: Type): Planner {
 
 /** A command that removes the members named after the key. */
 export function remove(type: Type): Planner {
-  return ([, key, ...values]) => planOfOne(operation(Code.removeMembers, [key!], { flags: type, values }));
+  return ([, key, ...names]) => planOfOne(operation(Code.removeMembers, [key!], { flags: type, names }));
 }
 
 /** A command that tests for one member. */
 export function has(type: Type): Planner {
   return ([, key, name]) =>
-    planOfOne(operation(Code.hasMembers, [key!], { flags: type, values: [name!] }), (out, result) =>
+    planOfOne(operation(Code.hasMembers, [key!], { flags: type, names: [name!] }), (out, result) =>
       out.integer((result as readonly number[])[0]!),
     );
 }
@@ -106,8 +106,8 @@ export function random(type: Type, word?: string): Planner {
     const [, key, given, option] = args;
     if (word === undefined && option !== undefined) return syntaxError;
     const pick = (count: number, write: (out: ReplyWriter, result: Result) => void): Plan => {
-      const numbers = [count, runtime.random()];
-      return planOfOne(operation(Code.randomMembers, [key!], { flags: type, numbers }), write);
+      const seed = runtime.random();
+      return planOfOne(operation(Code.randomMembers, [key!], { flags: type, count, seed }), write);
     };
     if (given === undefined) {
       return pick(1, (out, result) => writeFirstName(out, result as Span, type));
@@ -147,10 +147,10 @@ export function scan(type: Type): Planner {
       });
     }
     const cursor = Math.min(Number(text), cursorMax);
-    const numbers = [cursor, options.count];
-    const values = options.hasValues ? [options.pattern] : [options.pattern, Buffer.from("name")];
-    const given = { flags: type, numbers, values };
-    return planOfOne(operation(Code.scanMembers, [key], given), (out, result) => {
+    const { count, pattern } = options;
+    const column = options.hasValues ? undefined : Buffer.from("name");
+    const page = operation(Code.scanMembers, [key], { flags: type, cursor, count, pattern, column });
+    return planOfOne(page, (out, result) => {
       const [next, found] = result as [number, Span];
       writePage(out, String(next), found, type, options.hasValues);
     });

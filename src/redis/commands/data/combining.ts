@@ -41,7 +41,7 @@ export function combining(read: Read): { readonly plan: Planner; readonly across
       // An invalid request only reads, so that it changes nothing.
       const code = to === undefined || request.refusal !== undefined ? Code.combineSets : Code.storeCombined;
       const names = code === Code.combineSets ? keys : all;
-      const combine = operation(code, names, { flags: flagsOf(request), numbers: weights });
+      const combine = operation(code, names, { flags: flagsOf(request), weights });
       return escalating(
         planOfOne(combine, (out, result) => write(out, request, result)),
         ring,

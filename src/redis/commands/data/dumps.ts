@@ -37,9 +37,7 @@ const restore: Planner = (args, nowMs) => {
   if (ttl < 0n) return "ERR Invalid TTL value, must be >= 0";
   const expiresAtMs = ttl === 0n ? 0 : expiryOf(ttl, 1, isFromNow, nowMs);
   if (expiresAtMs === undefined) return "ERR Invalid TTL value, must be >= 0";
-  return planOfOne(
-    operation(Code.restore, [args[1]!], { flags, numbers: [expiresAtMs], values: [args[3]!] }),
-  );
+  return planOfOne(operation(Code.restore, [args[1]!], { flags, expiry: expiresAtMs, payload: args[3]! }));
 };
 
 export const dumpCommands = defineCommands("generic", {

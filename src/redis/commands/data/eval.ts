@@ -190,7 +190,7 @@ function nativePlan(
 ): Plan | string {
   if (keys.length === 0) return "ERR this script needs a key";
   if (!sharePartition(context, keys)) return crossSlot;
-  const plan = planOfOne(operation(Code.script, keys, { values: [Buffer.from(sha, "latin1"), ...args] }));
+  const plan = planOfOne(operation(Code.script, keys, { sha: Buffer.from(sha, "latin1"), args }));
   const command = publishing.get(sha);
   if (command === undefined || keys[1] === undefined || args[0] === undefined) return plan;
   const [channel, message] = [clientKey(keys[1]), args[0]];

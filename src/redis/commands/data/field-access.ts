@@ -88,42 +88,36 @@ class Options {
 }
 
 const getDelete: Planner = (args) => {
-  const values = fieldsAt(args, 2);
-  if (typeof values === "string") return refusedOfHash(args[1]!, values);
-  return planOfOne(operation(Code.hashGetDelete, [args[1]!], { values }));
+  const fields = fieldsAt(args, 2);
+  if (typeof fields === "string") return refusedOfHash(args[1]!, fields);
+  return planOfOne(operation(Code.hashGetDelete, [args[1]!], { fields }));
 };
 
 const getExpire: Planner = (args, nowMs) => {
   const options = new Options("hgetex", args);
   const error = options.parse(nowMs);
   if (error !== undefined) return refusedOfHash(args[1]!, error);
-  const { fields: values = [], expiry } = options;
-  if (expiry === undefined) return planOfOne(operation(Code.hashGetEach, [args[1]!], { values }));
-  const given = { values, numbers: [expiry], flags: expiry === 0 ? persists : 0 };
-  return planOfOne(operation(Code.hashGetExpire, [args[1]!], given));
+  const { fields = [], expiry } = options;
+  if (expiry === undefined) return planOfOne(operation(Code.hashGetEach, [args[1]!], { fields }));
+  const flags = expiry === 0 ? persists : 0;
+  return planOfOne(operation(Code.hashGetExpire, [args[1]!], { expiry, flags, fields }));
 };
 
 const setExpire: Planner = (args, nowMs) => {
   const options = new Options("hsetex", args);
   const error = options.parse(nowMs);
   if (error !== undefined) return error;
-  const { fields: values = [], expiry, condition } = options;
+  const { fields: pairs = [], expiry, condition } = options;
   const flags = condition | (expiry === 0 ? FieldFlag.keepExpiry : 0);
-  return planOfOne(operation(Code.hashSetExpire, [args[1]!], { values, numbers: [expiry ?? 0], flags }));
+  return planOfOne(operation(Code.hashSetExpire, [args[1]!], { expiry: expiry ?? 0, flags, pairs }));
 };
 
 /** The condition is checked for all fields before the first is written. */
 function* setInChunks(set: Operation): Steps<Result> {
   const { values, flags } = set;
   if ((flags & ~FieldFlag.keepExpiry) !== 0) {
-    const fields = values.filter((_, i) => i % 2 === 0);
-    const found = yield* byValues({
-      ...set,
-      code: Code.hasMembers,
-      flags: Type.hash,
-      numbers: [],
-      values: fields,
-    });
+    const names = values.filter((_, i) => i % 2 === 0);
+    const found = yield* byValues(operation(Code.hasMembers, set.keys, { flags: Type.hash, names }));
     if (!meetsCondition(found as number[], flags)) return 0;
   }
   yield* byValues({ ...set, flags: flags & FieldFlag.keepExpiry });

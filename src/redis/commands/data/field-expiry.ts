@@ -71,17 +71,14 @@ function expire(command: string, unitMs: 1 | 1_000, isFromNow: boolean): Planner
     const wrongCount = "Parameter `numFields` should be greater than 0";
     const fields = fieldsAt(args, flags === 0 ? 3 : 4, wrongCount);
     if (typeof fields === "string") return refusedOfHash(args[1]!, fields);
-    return planOfOne(
-      operation(Code.hashExpire, [args[1]!], { numbers: [expiresAtMs], flags, values: fields }),
-    );
+    return planOfOne(operation(Code.hashExpire, [args[1]!], { expiry: expiresAtMs, flags, fields }));
   };
 }
 
 const persist: Planner = (args) => {
   const fields = fieldsAt(args, 2);
   if (typeof fields === "string") return refusedOfHash(args[1]!, fields);
-  const given = { numbers: [0], flags: persists, values: fields };
-  return planOfOne(operation(Code.hashExpire, [args[1]!], given));
+  return planOfOne(operation(Code.hashExpire, [args[1]!], { expiry: 0, flags: persists, fields }));
 };
 
 /** Replies with the remaining TTLs or, if `isTime`, the expiry times, in units of `unitMs`, rounded up. */
@@ -89,7 +86,7 @@ function expiry(isTime: boolean, unitMs: 1 | 1_000): Planner {
   return (args) => {
     const fields = fieldsAt(args, 2);
     if (typeof fields === "string") return refusedOfHash(args[1]!, fields);
-    const asked = operation(Code.hashExpiry, [args[1]!], { flags: isTime ? asTime : 0, values: fields });
+    const asked = operation(Code.hashExpiry, [args[1]!], { flags: isTime ? asTime : 0, fields });
     return planOfOne(asked, (out, result) => {
       const all = result as readonly number[];
       out.array(all.length);

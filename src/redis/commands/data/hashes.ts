@@ -17,7 +17,7 @@ import { all, has, random, remove, scan, size } from "./collections.ts";
 function set(command: "hset" | "hmset"): Planner {
   return (args) => {
     if (args.length % 2 === 1) return `ERR wrong number of arguments for '${command}' command`;
-    const hashSet = operation(Code.hashSet, [args[1]!], { values: args.slice(2) });
+    const hashSet = operation(Code.hashSet, [args[1]!], { pairs: args.slice(2) });
     if (command === "hset") return planOfOne(hashSet);
     return planOfOne(hashSet, (out) => out.ok());
   };
@@ -51,7 +51,7 @@ export const hashCommands = defineCommands("hash", {
     categories: "write hash fast",
     keys: [keyAt(1, "RW insert")],
     plan: ([, key, field, value]) =>
-      planOfOne(operation(Code.hashSet, [key!], { flags: onlyIfNewField, values: [field!, value!] })),
+      planOfOne(operation(Code.hashSet, [key!], { flags: onlyIfNewField, pairs: [field!, value!] })),
   },
   hget: {
     summary: "Reads one field of a hash",
@@ -60,7 +60,7 @@ export const hashCommands = defineCommands("hash", {
     flags: "readonly fast",
     categories: "read hash fast",
     keys: [keyAt(1, "RO access")],
-    plan: ([, key, field]) => planOfOne(operation(Code.hashGet, [key!], { values: [field!] })),
+    plan: ([, key, field]) => planOfOne(operation(Code.hashGet, [key!], { field: field! })),
     decoder: { code: Code.hashGet, values: 1 },
   },
   hmget: {
@@ -70,7 +70,7 @@ export const hashCommands = defineCommands("hash", {
     flags: "readonly fast",
     categories: "read hash fast",
     keys: [keyAt(1, "RO access")],
-    ...variadic(([, key, ...fields]) => planOfOne(operation(Code.hashGetEach, [key!], { values: fields }))),
+    ...variadic(([, key, ...fields]) => planOfOne(operation(Code.hashGetEach, [key!], { fields }))),
   },
   hgetall: {
     summary: "Reads a whole hash",
@@ -137,7 +137,7 @@ export const hashCommands = defineCommands("hash", {
     categories: "read hash fast",
     keys: [keyAt(1, "RO")],
     plan: ([, key, field]) =>
-      planOfOne(operation(Code.hashLength, [key!], { values: [field!] }), (out, length) =>
+      planOfOne(operation(Code.hashLength, [key!], { field: field! }), (out, length) =>
         out.integer((length as number | null) ?? 0),
       ),
   },
@@ -150,7 +150,7 @@ export const hashCommands = defineCommands("hash", {
     keys: [keyAt(1, "RW access update")],
     plan: ([, key, field, by]) => {
       if (integerOf(by!) === undefined) return notAnInteger;
-      return planOfOne(operation(Code.hashAdd, [key!], { values: [field!, by!] }));
+      return planOfOne(operation(Code.hashAdd, [key!], { field: field!, delta: by! }));
     },
   },
   hincrbyfloat: {
@@ -164,7 +164,7 @@ export const hashCommands = defineCommands("hash", {
       const delta = floatOf(by!);
       if (Number.isNaN(delta)) return notAFloat;
       if (!Number.isFinite(delta)) return "ERR value is NaN or Infinity";
-      return planOfOne(operation(Code.hashAddFloat, [key!], { values: [field!, by!] }));
+      return planOfOne(operation(Code.hashAddFloat, [key!], { field: field!, delta: by! }));
     },
   },
   hscan: {

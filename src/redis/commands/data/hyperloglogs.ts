@@ -20,7 +20,7 @@ import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { chunksOf, isLong, isOneOperation } from "./chunked/chunked.ts";
 
 function addition(key: Buffer, updates: Buffer): Operation {
-  return operation(Code.sketchAdd, [key], { values: [updates] });
+  return operation(Code.sketchAdd, [key], { updates });
 }
 
 /** Hashes the elements in chunks, and then writes once. */
@@ -60,7 +60,7 @@ function* countAcrossPartitions(call: Call): Steps {
 
 function* mergeAcrossPartitions(call: Call): Steps {
   const union = yield* unionOf(call.args.slice(1));
-  yield* ask(operation(Code.sketchMerge, [call.args[1]!], { values: [union.encode()] }));
+  yield* ask(operation(Code.sketchMerge, [call.args[1]!], { sketches: [union.encode()] }));
   call.out.ok();
 }
 
@@ -97,7 +97,9 @@ export const hyperLogLogCommands = defineCommands(
       keys: [keyAt(1, "RW access insert"), keysFrom(2, "RO access")],
       runsAlone: true,
       plan: ([, ...keys], _nowMs, ring) =>
-        isOneOperation(keys, ring) ? planOfOne(operation(Code.sketchMerge, keys)) : undefined,
+        isOneOperation(keys, ring)
+          ? planOfOne(operation(Code.sketchMerge, keys, { sketches: [] }))
+          : undefined,
       across: stepwise(mergeAcrossPartitions),
     },
   }),

@@ -1,7 +1,7 @@
 /** Commands on keys of any type. */
 
 import { Feature, supports } from "../../../config/features.ts";
-import { Code, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
+import { Code, type CodeOf, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
 import type { Result, Word } from "../../../engine/keyspace/result.ts";
 import { asTime, ExpireFlag } from "../../../engine/operations/types/keys.ts";
 import { clientKey, storedKey } from "../../../storage/databases.ts";
@@ -20,11 +20,11 @@ import type { ReplyWriter } from "../../resp/writer.ts";
 import { planStringEncoding } from "./legacy-commands.ts";
 
 /** The reply is a number of keys. */
-function counted(code: Code): Planner {
+function counted(code: CodeOf<"delete" | "exists">): Planner {
   return (args) => (fitsOneOperation(args) ? planOfOne(operation(code, args.slice(1))) : undefined);
 }
 
-function countedAcrossPartitions(code: Code): Handler {
+function countedAcrossPartitions(code: CodeOf<"delete" | "exists">): Handler {
   return (call) =>
     executeOnKeys(call, code, 1, (error, count) =>
       error === undefined ? call.integer(count) : call.fail(error),
@@ -57,7 +57,7 @@ function expire(command: string, unitMs: 1 | 1_000, isFromNow: boolean): Planner
     if (amount === undefined) return notAnInteger;
     const expiresAtMs = expiryOf(amount, unitMs, isFromNow, nowMs);
     if (expiresAtMs === undefined) return `ERR invalid expire time in '${command}' command`;
-    return planOfOne(operation(Code.expire, [args[1]!], { numbers: [expiresAtMs], flags }));
+    return planOfOne(operation(Code.expire, [args[1]!], { expiry: expiresAtMs, flags }));
   };
 }
 
@@ -237,7 +237,7 @@ export const keyCommands = defineCommands("generic", {
     flags: "write fast",
     categories: "keyspace write fast",
     keys: [keyAt(1, "RW update")],
-    plan: ([, key]) => planOfOne(operation(Code.expire, [key!], { numbers: [0] })),
+    plan: ([, key]) => planOfOne(operation(Code.expire, [key!], { expiry: 0 })),
   },
   move: {
     summary: "Moves a key to another database unless it exists there",

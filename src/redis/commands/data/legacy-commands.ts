@@ -47,7 +47,7 @@ type AskPartition = (page: Operation, next: (result: Result) => void) => void;
 /** FLUSHALL and FLUSHDB in one partition. */
 export function flushByPages(ask: AskPartition, entriesPerPage: number, done: () => void): void {
   const from = (cursor: number): void =>
-    ask(operation(Code.flush, [], { numbers: [cursor, entriesPerPage] }), (next) =>
+    ask(operation(Code.flush, [], { cursor, count: entriesPerPage }), (next) =>
       (next as number) < cursorEnd ? from(next as number) : done(),
     );
   from(0);

@@ -72,15 +72,20 @@ export class LargeCopy {
   #next(): void {
     const { key, type } = this.#from;
     if (type === Type.list) {
-      const numbers = [this.#cursor, this.#cursor + this.#listPage - 1];
-      this.#read([operation(Code.listRange, [key], { numbers })], ([members]) => {
+      const last = this.#cursor + this.#listPage - 1;
+      this.#read([operation(Code.listRange, [key], { first: this.#cursor, last })], ([members]) => {
         this.#cursor += this.#listPage;
         this.#store(members as Span, this.#cursor >= this.#count);
       });
       return;
     }
-    const asked = { flags: type, numbers: [this.#cursor, pageMembers], values: [noBytes] };
-    this.#read([operation(Code.scanMembers, [key], asked)], ([page]) => {
+    const scan = operation(Code.scanMembers, [key], {
+      flags: type,
+      cursor: this.#cursor,
+      count: pageMembers,
+      pattern: noBytes,
+    });
+    this.#read([scan], ([page]) => {
       const [next, members] = page as readonly [number, Span];
       this.#cursor = next;
       this.#store(members, next === 0);
@@ -90,7 +95,7 @@ export class LargeCopy {
   /** Reads from the source, and fails the copy if the source has changed since it began. */
   #read(operations: readonly Operation[], then: (results: readonly Result[]) => void): void {
     const { key, versions } = this.#from;
-    const isSame = operation(Code.guard, [key], { numbers: [...versions] });
+    const isSame = operation(Code.guard, [key], { versions });
     this.#run([isSame, ...operations], ([same, ...results]) => {
       if (same === 1) then(results);
       else this.#fail(hasChanged);
@@ -117,7 +122,7 @@ export class LargeCopy {
         else this.#next();
         return;
       }
-      const expire = operation(Code.expire, [this.#temporaryKey], { numbers: [fromNow(temporaryTtlMs)] });
+      const expire = operation(Code.expire, [this.#temporaryKey], { expiry: fromNow(temporaryTtlMs) });
       this.#run([add, expire], () => this.#call.work(() => next(i + 1)));
     };
     next(0);
@@ -137,8 +142,8 @@ export class LargeCopy {
         return;
       }
       const take = [
-        operation(Code.guard, [temporaryKey], { numbers: [...(versions as readonly number[])] }),
-        operation(Code.expire, [temporaryKey], { numbers: [lifeMs === 0 ? 0 : fromNow(lifeMs)] }),
+        operation(Code.guard, [temporaryKey], { versions: versions as readonly number[] }),
+        operation(Code.expire, [temporaryKey], { expiry: lifeMs === 0 ? 0 : fromNow(lifeMs) }),
         operation(Code.rename, [temporaryKey, to], { flags: this.#isNew ? onlyIfNew : 0 }),
         ofKey(Code.delete, temporaryKey),
       ];

@@ -1,6 +1,6 @@
 /** Commands on lists. Blocking commands are not supported. */
 
-import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import { Code, type CodeOf, type Operation, operation } from "../../../engine/keyspace/operation.ts";
 import { PackedCursor } from "../../../engine/keyspace/packed.ts";
 import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
 import { ListFlag } from "../../../engine/operations/types/lists.ts";
@@ -26,8 +26,8 @@ const notPositive = "ERR value is out of range, must be positive";
 
 const push =
   (flags: number): Planner =>
-  ([, key, ...values]) =>
-    planOfOne(operation(Code.listPush, [key!], { flags, values }));
+  ([, key, ...elements]) =>
+    planOfOne(operation(Code.listPush, [key!], { flags, elements }));
 
 /** Returns a copy of the first item. */
 function firstOf(found: Span): Buffer | undefined {
@@ -40,7 +40,7 @@ function pop(command: string, flags: number): Planner {
     if (more.length > 0) return `ERR wrong number of arguments for '${command}' command`;
     const count = given === undefined ? 1n : integerOf(given);
     if (count === undefined || count < 0n) return notPositive;
-    return planOfOne(operation(Code.listTake, [key!], { flags, numbers: [Number(count)] }), (out, result) => {
+    return planOfOne(operation(Code.listTake, [key!], { flags, count: Number(count) }), (out, result) => {
       const members = (result as readonly [number, Span] | null)?.[1];
       if (given !== undefined) writeTaken(out, members, flags);
       else if (members === undefined) out.null();
@@ -57,11 +57,11 @@ function writeTaken(out: ReplyWriter, members: Span | undefined, flags: number):
 
 /** A command whose key is followed by two indexes. */
 const ranks =
-  (code: Code, write?: (out: ReplyWriter, result: Result) => void): Planner =>
+  (code: CodeOf<"listRange" | "listTrim">, write?: (out: ReplyWriter, result: Result) => void): Planner =>
   ([, key, from, to]) => {
-    const numbers = [numberOf(from!), numberOf(to!)];
-    if (numbers[0] === undefined || numbers[1] === undefined) return notAnInteger;
-    return planOfOne(operation(code, [key!], { numbers: numbers as number[] }), write);
+    const [first, last] = [numberOf(from!), numberOf(to!)];
+    if (first === undefined || last === undefined) return notAnInteger;
+    return planOfOne(operation(code, [key!], { first, last }), write);
   };
 
 /** A command whose key is followed by an index. The key is checked before the index is validated. */
@@ -78,17 +78,18 @@ const rank =
     );
   };
 
-const insert: Planner = ([, key, where, ...values]) => {
+const insert: Planner = ([, key, where, pivot, element]) => {
   const word = wordOf(where);
   if (word !== "BEFORE" && word !== "AFTER") return syntaxError;
-  return planOfOne(operation(Code.listInsert, [key!], { flags: word === "AFTER" ? last : 0, values }));
+  const flags = word === "AFTER" ? last : 0;
+  return planOfOne(operation(Code.listInsert, [key!], { flags, pivot: pivot!, element: element! }));
 };
 
 const remove: Planner = ([, key, given, value]) => {
   const count = integerOf(given!);
   if (count === undefined) return notAnInteger;
   if (count === integerMin) return notInRange;
-  return planOfOne(operation(Code.listRemove, [key!], { numbers: [Number(count)], values: [value!] }));
+  return planOfOne(operation(Code.listRemove, [key!], { count: Number(count), element: value! }));
 };
 
 /** LPOS key value [RANK rank] [COUNT count] [MAXLEN length]. */
@@ -105,8 +106,12 @@ const find: Planner = (args) => {
     if (word === "RANK" && number === 0n) return zeroRank;
     given[word] = number;
   }
-  const numbers = [given.RANK, given.COUNT ?? 1n, given.MAXLEN].map(Number);
-  const asked = operation(Code.listFind, [args[1]!], { numbers, values: [args[2]!] });
+  const asked = operation(Code.listFind, [args[1]!], {
+    rank: Number(given.RANK),
+    count: Number(given.COUNT ?? 1n),
+    seenMax: Number(given.MAXLEN),
+    element: args[2]!,
+  });
   if (given.COUNT !== undefined) return planOfOne(asked);
   return planOfOne(asked, (out, found) => writeResult(out, (found as readonly number[])[0] ?? null));
 };
@@ -154,17 +159,17 @@ function moveAcrossPartitions(call: Call): void {
   const isLast = (flags & last) !== 0;
   const end = isLast ? -1 : 0;
   const next = (): void =>
-    ask(operation(Code.listRange, [from], { numbers: [end, end] }), ([found]) => {
+    ask(operation(Code.listRange, [from], { first: end, last: end }), ([found]) => {
       const value = firstOf(found as Span);
       if (value === undefined) {
         call.null();
         return;
       }
       const removal = (key: Buffer, isFromLast: boolean): Operation =>
-        operation(Code.listRemove, [key], { numbers: [isFromLast ? -1 : 1], values: [value] });
+        operation(Code.listRemove, [key], { count: isFromLast ? -1 : 1, element: value });
       const isToLast = (flags & toLast) !== 0;
-      const put = operation(Code.listPush, [to], { flags: isToLast ? last : 0, values: [value] });
-      const pop = operation(Code.listTake, [from], { flags: flags & last, numbers: [1] });
+      const put = operation(Code.listPush, [to], { flags: isToLast ? last : 0, elements: [value] });
+      const pop = operation(Code.listTake, [from], { flags: flags & last, count: 1 });
       ask(put, () =>
         ask(call.attempt === undefined ? removal(from, isLast) : pop, ([removed]) => {
           if (removed === 0) ask(removal(to, isToLast), next);
@@ -272,7 +277,7 @@ export const listCommands = defineCommands("list", {
     keys: [keyAt(1, "RO access")],
     plan: rank(
       (key, at) =>
-        planOfOne(operation(Code.listRange, [key], { numbers: [at, at] }), (out, result) =>
+        planOfOne(operation(Code.listRange, [key], { first: at, last: at }), (out, result) =>
           writeFirstName(out, result as Span, Type.list),
         ),
       (out) => out.null(),
@@ -286,7 +291,7 @@ export const listCommands = defineCommands("list", {
     categories: "write list slow",
     keys: [keyAt(1, "RW update")],
     plan: rank(
-      (key, at, value) => planOfOne(operation(Code.listSet, [key], { numbers: [at], values: [value!] })),
+      (key, at, value) => planOfOne(operation(Code.listSet, [key], { index: at, element: value! })),
       (out) => out.error("ERR no such key"),
     ),
   },

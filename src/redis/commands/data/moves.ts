@@ -5,7 +5,14 @@
 
 import { Feature, supports } from "../../../config/features.ts";
 import { fromNow } from "../../../engine/keyspace/expiry.ts";
-import { Code, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
+import {
+  Code,
+  type CodeOf,
+  type Operation,
+  ofKey,
+  operation,
+  type PlainCode,
+} from "../../../engine/keyspace/operation.ts";
 import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
 import { foundOf, putOf, storedOf } from "../../../engine/operations/types/entries.ts";
 import { Flag, isLarge, typeOf } from "../../../storage/extension.ts";
@@ -25,7 +32,7 @@ import { LargeCopy } from "./legacy-copy.ts";
 
 /** Undefined if the keys are in several partitions. */
 function planInOnePartition(
-  code: Code,
+  code: CodeOf<"copy" | "rename">,
   [, from, to]: readonly Buffer[],
   flag: boolean,
   ring: Parameters<Planner>[2],
@@ -52,7 +59,7 @@ function copyOptions(args: readonly Buffer[]): { replaces: boolean } | string {
 
 /** How to read an entry and write it to another key with all of its metadata. */
 interface Transfer {
-  readonly read: readonly Code[];
+  readonly read: readonly PlainCode[];
   /** Undefined if the source doesn't exist. */
   write(results: readonly Result[], to: Buffer, onlyIfNew: boolean): Operation | undefined;
   wasWritten(result: Result): boolean;
@@ -93,15 +100,15 @@ function moveAcrossPartitions(keepsSource: boolean, onlyIfNew: (call: Call) => b
     const end = (): void => (keepsSource || isNew ? call.integer(1) : call.ok());
     const notification = keepsSource ? "copy_to" : "rename_to";
     const read = [Code.version, ...transfer.read].map((code) => ofKey(code, from));
-    executeAtomicBatch(call, read, (error, [versions, ...results]) => {
+    executeAtomicBatch(call, read, (error, [version, ...results]) => {
       if (error !== undefined) {
         call.fail(error);
         return;
       }
-      const numbers = versions as readonly number[];
+      const versions = version as readonly number[];
       const removeSource = (): void => {
         const remove = [
-          operation(Code.guard, [from], { numbers }),
+          operation(Code.guard, [from], { versions }),
           ...labelled(call, ofKey(Code.delete, from), ["", "rename_from"]),
         ];
         executeAtomicBatch(call, remove, (lost) => (lost === undefined ? end() : call.fail(lost)));
@@ -113,7 +120,7 @@ function moveAcrossPartitions(keepsSource: boolean, onlyIfNew: (call: Call) => b
       };
       const found = transfer === anyTypeTransfer ? foundOf(results[0]!) : undefined;
       if (found !== undefined && isLarge(found.flags)) {
-        const source = { key: from, type: typeOf(found.flags), versions: numbers, lifeMs: found.lifeMs };
+        const source = { key: from, type: typeOf(found.flags), versions, lifeMs: found.lifeMs };
         if (call.attempt !== undefined) {
           const destination = {
             key: to,

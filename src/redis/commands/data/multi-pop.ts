@@ -2,7 +2,7 @@
  * LMPOP and ZMPOP: count key [key ...] end [COUNT count]. They pop members from the first of the collections
  * that exists.
  */
-import { type Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import { type CodeOf, type Operation, operation } from "../../../engine/keyspace/operation.ts";
 import { isOverLimit, type Result } from "../../../engine/keyspace/result.ts";
 import { touchedMax } from "../../../engine/operations/types/large.ts";
 import { clientKey } from "../../../storage/databases.ts";
@@ -16,8 +16,8 @@ import type { ReplyWriter } from "../../resp/writer.ts";
 import { type Chunking, escalating } from "./chunked/chunked.ts";
 
 interface MultiPopOptions {
-  /** A multi-key operation whose flags select the end and whose number is the count to pop. */
-  readonly code: Code;
+  /** A multi-key operation whose flags select the end. */
+  readonly code: CodeOf<"listTake" | "sortedPop">;
   /** Maps each keyword for an end to the operation's flags. */
   readonly ends: Readonly<Record<string, number>>;
   /** Takes over when the operation on one key exceeds a limit. */
@@ -33,7 +33,7 @@ interface PopRequest {
 
 export function multiPop(options: MultiPopOptions): { readonly plan: Planner; readonly across: Handler } {
   const takeOf = ({ keys, flags, count }: PopRequest): Operation =>
-    operation(options.code, keys, { flags, numbers: [count] });
+    operation(options.code, keys, { flags, count });
   const write = (out: ReplyWriter, { keys, flags }: PopRequest, result: Result): void => {
     if (result === null) {
       out.nullArray();

@@ -24,8 +24,8 @@ const pop: Planner = (args, _nowMs, _ring, runtime) => {
   if (args.length > 3) return syntaxError;
   const count = given === undefined ? 1n : integerOf(given);
   if (count === undefined || count < 0n) return notPositive;
-  const numbers = [Number(count), runtime.random()];
-  return planOfOne(operation(Code.setPop, [key!], { numbers }), (out, result) => {
+  const take = operation(Code.setPop, [key!], { count: Number(count), seed: runtime.random() });
+  return planOfOne(take, (out, result) => {
     if (given === undefined) writeFirstName(out, result as Span, Type.set);
     else writeMembers(out, result, Type.set, "name", "set");
   });
@@ -33,13 +33,13 @@ const pop: Planner = (args, _nowMs, _ring, runtime) => {
 
 const move: Planner = ([, from, to, name], _nowMs, ring) => {
   if (ring.partitionFor(from!) !== ring.partitionFor(to!)) return undefined;
-  return planOfOne(operation(Code.setMove, [from!, to!], { values: [name!] }));
+  return planOfOne(operation(Code.setMove, [from!, to!], { name: name! }));
 };
 
 /** Moves a member to another partition by adding it there before removing it from the source. */
 function moveAcrossPartitions(call: Call): void {
   const [, from, to, name] = call.args as [Buffer, Buffer, Buffer, Buffer];
-  const given = { flags: Type.set, values: [name] };
+  const given = { flags: Type.set, names: [name] };
   const ask = (operations: readonly Operation[], then: (results: readonly Result[]) => void): void =>
     executeAtomicBatch(call, operations, (error, results) => {
       const failed = results.find(isFailure);
@@ -54,7 +54,7 @@ function moveAcrossPartitions(call: Call): void {
     // As in Redis, the destination's type is checked first.
     else if (!isMember) ask([count(to)], () => call.integer(0));
     else {
-      const add = operation(Code.setAdd, [to], { values: [name] });
+      const add = operation(Code.setAdd, [to], { names: [name] });
       const remove = operation(Code.removeMembers, [from], given);
       ask([add], () => ask([remove], () => call.integer(1)));
     }
@@ -184,7 +184,7 @@ export const setCommands = defineCommands("set", {
     flags: "write denyoom fast",
     categories: "write set fast",
     keys: [keyAt(1, "RW insert")],
-    ...variadic(([, key, ...values]) => planOfOne(operation(Code.setAdd, [key!], { values }))),
+    ...variadic(([, key, ...names]) => planOfOne(operation(Code.setAdd, [key!], { names }))),
     decoder: { code: Code.setAdd, values: 1 },
   },
   srem: {
@@ -212,8 +212,8 @@ export const setCommands = defineCommands("set", {
     flags: "readonly fast",
     categories: "read set fast",
     keys: [keyAt(1, "RO access")],
-    ...variadic(([, key, ...values]) =>
-      planOfOne(operation(Code.hasMembers, [key!], { flags: Type.set, values })),
+    ...variadic(([, key, ...names]) =>
+      planOfOne(operation(Code.hasMembers, [key!], { flags: Type.set, names })),
     ),
   },
   smembers: {

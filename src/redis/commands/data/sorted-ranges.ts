@@ -1,6 +1,13 @@
 /** Commands on ranges of sorted sets: by rank, by score or by name. */
 
-import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import { At } from "../../../engine/arguments/fields.ts";
+import {
+  type ArgumentsOf,
+  Code,
+  type CodeOf,
+  layouts,
+  operation,
+} from "../../../engine/keyspace/operation.ts";
 import type { Result } from "../../../engine/keyspace/result.ts";
 import { RangeFlag } from "../../../engine/operations/types/sorted-ranges.ts";
 import { Type } from "../../../storage/extension.ts";
@@ -19,35 +26,35 @@ const { byScore, byName, reverse, count: counted } = RangeFlag;
 const notFloats = "ERR min or max is not a float";
 const notNames = "ERR min or max not valid string range item";
 
-type Limit = readonly [offset: number, count: number];
-const noLimit: Limit = [0, -1];
-
-/** The arguments of a range operation. */
-interface RangeArguments {
-  readonly flags: number;
-  readonly numbers: number[];
-  readonly values: Buffer[];
+interface Limit {
+  readonly offset: number;
+  readonly count: number;
 }
+const noLimit: Limit = { offset: 0, count: -1 };
 
-/**
- * Encodes the lower and upper bounds, followed by LIMIT's offset and count. Returns an error message if a
- * bound is invalid.
- */
-function boundsOf(min: Buffer, max: Buffer, flags: number, limit: Limit = noLimit): RangeArguments | string {
+/** Returns an error message if a bound is invalid. */
+function boundsOf(
+  min: Buffer,
+  max: Buffer,
+  flags: number,
+  { offset, count } = noLimit,
+): ArgumentsOf<typeof Code.sortedRange> | string {
   if ((flags & byName) !== 0) {
     const isBound = (bytes: Buffer): boolean => /^([[(]|[-+]$)/s.test(bytes.toString("latin1"));
-    return isBound(min) && isBound(max) ? { flags, numbers: [0, 0, ...limit], values: [min, max] } : notNames;
+    return isBound(min) && isBound(max)
+      ? { flags, min: 0, max: 0, offset, count, minName: min, maxName: max }
+      : notNames;
   }
   if ((flags & byScore) !== 0) {
     const [low, isAbove] = scoreOf(min);
     const [high, isBelow] = scoreOf(max);
     if (Number.isNaN(low) || Number.isNaN(high)) return notFloats;
     const without = (isAbove ? RangeFlag.aboveMin : 0) | (isBelow ? RangeFlag.belowMax : 0);
-    return { flags: flags | without, numbers: [low, high, ...limit], values: [] };
+    return { flags: flags | without, min: low, max: high, offset, count };
   }
   const [first, last] = [numberOf(min), numberOf(max)];
   if (first === undefined || last === undefined) return notAnInteger;
-  return { flags, numbers: [first, last, limit[0], limit[1]], values: [] };
+  return { flags, min: first, max: last, offset, count };
 }
 
 /** Parses a score bound. Returns the score (NaN if invalid) and whether the bound is exclusive. */
@@ -84,7 +91,13 @@ function rankDecoder(flags: number): OperationDecoder {
       const first = smallIntegerAt(request.buffer, request.from(2), request.to(2));
       const last = smallIntegerAt(request.buffer, request.from(3), request.to(3));
       if (Number.isNaN(first + last)) return undefined;
-      return { code: Code.sortedRange, keys: [key], values: [], numbers: [first, last, 0, -1], flags };
+      // Filled by position, because `operation` would look up each name on this hot path.
+      const numbers = new Array<number>(layouts[Code.sortedRange]!.numbers.length);
+      numbers[At.sortedRange.min] = first;
+      numbers[At.sortedRange.max] = last;
+      numbers[At.sortedRange.offset] = noLimit.offset;
+      numbers[At.sortedRange.count] = noLimit.count;
+      return { code: Code.sortedRange, keys: [key], values: [], numbers, flags };
     },
     reply: (out, result) => writeRange(out, result, flags === reverse, false),
   };
@@ -117,7 +130,7 @@ function optionsOf(
     else if (word === "LIMIT" && i + 2 < args.length) {
       const [offset, count] = [numberOf(args[i + 1]!), numberOf(args[i + 2]!)];
       if (offset === undefined || count === undefined) return notAnInteger;
-      limit = [offset, count];
+      limit = { offset, count };
       i += 2;
     } else if (word === "REV" && !hasDirection) {
       flags |= reverse;
@@ -128,7 +141,7 @@ function optionsOf(
     } else return syntaxError;
   }
   const isByRank = (flags & (byScore | byName)) === 0;
-  if (limit[1] !== -1 && isByRank) {
+  if (limit.count !== -1 && isByRank) {
     return "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";
   }
   if (withScores && (flags & byName) !== 0) {
@@ -138,7 +151,7 @@ function optionsOf(
 }
 
 /** Bounds follow the key; the reply is a number. */
-function between(code: Operation["code"], kind: number): Planner {
+function between(code: CodeOf<"sortedRange" | "sortedTake">, kind: number): Planner {
   return ([, key, min, max]) => {
     const given = boundsOf(min!, max!, kind | counted);
     return typeof given === "string" ? given : planOfOne(operation(code, [key!], given));
@@ -153,7 +166,7 @@ function pop(direction: number): Planner {
     if (given === undefined || given < 0n) return "ERR value is out of range, must be positive";
     // For a count of 0, use an end rank that selects nothing: -1 would mean the last member.
     const last = given === 0n ? -Number.MAX_SAFE_INTEGER : Number(given) - 1;
-    const take = operation(Code.sortedTake, [key!], { flags: direction, numbers: [0, last, ...noLimit] });
+    const take = operation(Code.sortedTake, [key!], { flags: direction, min: 0, max: last, ...noLimit });
     return planOfOne(take, (out, result) => {
       const header = text === undefined ? "array" : "pairs";
       writeMembers(out, result, Type.sortedSet, "both", header, direction === reverse);

@@ -5,7 +5,7 @@ import { scoreAt, scoreBytes, writeScore } from "../../../engine/keyspace/packed
 import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
 import { AddFlag } from "../../../engine/operations/types/sorted-sets.ts";
 import { Type } from "../../../storage/extension.ts";
-import { allocate, keyOf, Span, spanOf } from "../../../storage/span.ts";
+import { allocate, Span, spanOf } from "../../../storage/span.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";
 import type { Plan } from "../../execution/plan.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
@@ -70,7 +70,7 @@ function addPairs(key: Buffer, pairs: readonly Buffer[], flags: number): Plan | 
     writeScore(scores, at, score);
     values.push(spanOf(pairs[i + 1]!), new Span().of(scores, at, at + scoreBytes));
   }
-  const sortedAdd = { code: Code.sortedAdd, keys: [keyOf(key)], values, numbers: [], flags };
+  const sortedAdd = operation(Code.sortedAdd, [key], { flags, pairs: values });
   return planOfOne(sortedAdd, (flags & AddFlag.add) === 0 ? undefined : writeScoreOf);
 }
 
@@ -90,12 +90,11 @@ function addDecoder(flags: number): OperationDecoder["operation"] {
 function rank(command: string, isReverse: boolean): Planner {
   return ([, key, name, option, ...more]) => {
     if (more.length > 0) return `ERR wrong number of arguments for '${command}' command`;
-    const values = [name!];
-    const asked = operation(Code.sortedRank, [key!], { flags: isReverse ? 1 : 0, values });
+    const asked = operation(Code.sortedRank, [key!], { flags: isReverse ? 1 : 0, name: name! });
     if (option === undefined) return planOfOne(asked);
     if (wordOf(option) !== "WITHSCORE") return syntaxError;
     return {
-      operations: [asked, operation(Code.sortedScores, [key!], { values })],
+      operations: [asked, operation(Code.sortedScores, [key!], { names: [name!] })],
       reply: writeRankAndScore,
     };
   };
@@ -158,7 +157,7 @@ export const sortedSetCommands = defineCommands("sorted-set", {
     categories: "read sortedset fast",
     keys: [keyAt(1, "RO access")],
     plan: ([, key, name]) =>
-      planOfOne(operation(Code.sortedScores, [key!], { values: [name!] }), (out, scores) =>
+      planOfOne(operation(Code.sortedScores, [key!], { names: [name!] }), (out, scores) =>
         writeScoreOf(out, (scores as readonly Result[])[0]!),
       ),
   },
@@ -169,8 +168,8 @@ export const sortedSetCommands = defineCommands("sorted-set", {
     flags: "readonly fast",
     categories: "read sortedset fast",
     keys: [keyAt(1, "RO access")],
-    ...variadic(([, key, ...values]) =>
-      planOfOne(operation(Code.sortedScores, [key!], { values }), (out, scores) => {
+    ...variadic(([, key, ...names]) =>
+      planOfOne(operation(Code.sortedScores, [key!], { names }), (out, scores) => {
         const all = scores as readonly Result[];
         out.array(all.length);
         for (const score of all) writeScoreOf(out, score);

@@ -100,7 +100,7 @@ const getex: Planner = (args, nowMs) => {
       i++;
     } else return syntaxError;
   }
-  const expireAt = (at: number): Operation => operation(Code.getExpire, [key], { numbers: [at] });
+  const expireAt = (at: number): Operation => operation(Code.getExpire, [key], { expiry: at });
   if (persists) return planOfOne(expireAt(0));
   if (expiry === undefined) return planOfOne(ofKey(Code.get, key));
   const expiresAtMs = positiveExpiry(expiry.bytes, expiryOptions[expiry.word]!, "getex", nowMs);
@@ -117,7 +117,7 @@ const add =
     const small = by === undefined ? 1 : smallIntegerAt(by, 0, by.length);
     // Subtracting from 0, unlike negating, never yields -0.
     if (!Number.isNaN(small))
-      return planOfOne(operation(Code.add, [key!], { numbers: [sign === 1n ? small : 0 - small] }));
+      return planOfOne(operation(Code.add, [key!], { delta: sign === 1n ? small : 0 - small }));
     const delta = integerOf(by!);
     if (delta === undefined) return notAnInteger;
     if (sign === -1n && delta === integerMin) return "ERR decrement would overflow";
@@ -158,15 +158,14 @@ function msetnxAcrossPartitions(call: Call): void {
 const getrange: Planner = ([, key, from, to]) => {
   const [first, last] = [numberOf(from!), numberOf(to!)];
   if (first === undefined || last === undefined) return notAnInteger;
-  return planOfOne(operation(Code.getRange, [key!], { numbers: [first, last] }));
+  return planOfOne(operation(Code.getRange, [key!], { first, last }));
 };
 
 const setrange: Planner = ([, key, offset, value]) => {
   const place = numberOf(offset!);
   if (place === undefined) return notAnInteger;
   if (place < 0) return "ERR offset is out of range";
-  const numbers = [boundedNumber(place)];
-  return planOfOne(operation(Code.setRange, [key!], { numbers, values: [value!] }));
+  return planOfOne(operation(Code.setRange, [key!], { offset: boundedNumber(place), value: value! }));
 };
 
 const mget: Planner = (args) => ({
@@ -298,7 +297,7 @@ export const stringCommands = defineCommands("string", {
     flags: "write denyoom fast",
     categories: "write string fast",
     keys: [keyAt(1, "RW insert")],
-    plan: ([, key, tail]) => planOfOne(operation(Code.append, [key!], { values: [tail!] })),
+    plan: ([, key, tail]) => planOfOne(operation(Code.append, [key!], { value: tail! })),
   },
   strlen: {
     summary: "Measures a string in bytes",
@@ -384,7 +383,7 @@ export const stringCommands = defineCommands("string", {
     categories: "write string fast",
     keys: [keyAt(1, "RW access update")],
     plan: ([, key, by]) => {
-      if (!Number.isNaN(floatOf(by!))) return planOfOne(operation(Code.addFloat, [key!], { values: [by!] }));
+      if (!Number.isNaN(floatOf(by!))) return planOfOne(operation(Code.addFloat, [key!], { delta: by! }));
       // As in Redis, the key's type is checked before the increment.
       return planOfOne(ofKey(Code.length, key!), (out) => out.error(notAFloat));
     },

@@ -48,8 +48,8 @@ export class WatchedKeys {
   guards(): OperationList {
     const read = this.reader();
     const at = (i: number): Operation => {
-      const { key, version: numbers } = read(i);
-      return operation(Code.guard, [key], { numbers });
+      const { key, version: versions } = read(i);
+      return operation(Code.guard, [key], { versions });
     };
     return { length: this.size, at };
   }

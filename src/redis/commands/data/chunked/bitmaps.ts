@@ -2,7 +2,14 @@
  * Chunked forms of the operations that scan bitmaps. Only BITOP writes, and it stores its result in a single
  * operation.
  */
-import { Code, type Operation, ofKey, operation, setOf } from "../../../../engine/keyspace/operation.ts";
+import {
+  Code,
+  type CodeOf,
+  type Operation,
+  ofKey,
+  operation,
+  setOf,
+} from "../../../../engine/keyspace/operation.ts";
 import type { Result } from "../../../../engine/keyspace/result.ts";
 import { BitCombination } from "../../../../engine/operations/bitmaps/bit-logic.ts";
 import {
@@ -22,8 +29,13 @@ function lengthOf({ buffer }: Span): Steps<number> {
 
 function* partsOf(scan: Operation, [first, end]: BitRange): Generator<Operation> {
   const flags = scan.flags | BitFlag.inBits | BitFlag.hasEnd;
+  const code = scan.code as CodeOf<"countBits" | "findBit">;
   for (let from = first; from < end; from += 8 * scannedBytesMax)
-    yield { ...scan, flags, numbers: [from, Math.min(from + 8 * scannedBytesMax, end) - 1] };
+    yield operation(code, scan.keys, {
+      flags,
+      first: from,
+      last: Math.min(from + 8 * scannedBytesMax, end) - 1,
+    });
 }
 
 /** The range if it needs several operations. The value may have changed since the first attempt. */
@@ -66,8 +78,8 @@ export function* combineBitmaps({ keys: [to, ...sources], flags }: Operation): S
   const combination = new BitCombination(flags, lengths);
   for (const [i, { buffer: key }] of sources.entries()) {
     for (let place = 0; place < lengths[i]!; place += scannedBytesMax) {
-      const numbers = [place, place + scannedBytesMax - 1];
-      combination.add((yield* ask<Span>(operation(Code.getRange, [key], { numbers }))).buffer, place);
+      const read = operation(Code.getRange, [key], { first: place, last: place + scannedBytesMax - 1 });
+      combination.add((yield* ask<Span>(read)).buffer, place);
     }
   }
   const { result } = combination;

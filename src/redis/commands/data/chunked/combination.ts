@@ -1,5 +1,5 @@
 /** Unions, intersections and differences at the client's node, for inputs that are large or in several partitions. */
-import { atomicBatchOf, Code, ofKey } from "../../../../engine/keyspace/operation.ts";
+import { atomicBatchOf, Code, operation } from "../../../../engine/keyspace/operation.ts";
 import { PackedCursor, scoreAt } from "../../../../engine/keyspace/packed.ts";
 import type { Result } from "../../../../engine/keyspace/result.ts";
 import { Aggregate, aggregated, Combination, weighted } from "../../../../engine/operations/types/combine.ts";
@@ -125,12 +125,12 @@ function* subtracting(
 /** The members' scores in the input; undefined for those that it lacks. */
 function* probe({ key, type }: Input, members: readonly Member[]): Steps<(number | undefined)[]> {
   if (members.length === 0) return [];
-  const values = members.map(({ name }) => name);
+  const names = members.map(({ name }) => name);
   if (type === Type.set) {
-    const found = yield* ask<number[]>({ ...ofKey(Code.hasMembers, key), flags: type, values });
+    const found = yield* ask<number[]>(operation(Code.hasMembers, [key], { flags: type, names }));
     return found.map((has) => (has === 1 ? 1 : undefined));
   }
-  const scores = yield* ask<(Span | null)[]>({ ...ofKey(Code.sortedScores, key), values });
+  const scores = yield* ask<(Span | null)[]>(operation(Code.sortedScores, [key], { names }));
   return scores.map((score) => (score === null ? undefined : scoreAt(score.bytes, score.from)));
 }
 

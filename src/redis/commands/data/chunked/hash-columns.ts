@@ -10,7 +10,6 @@ import type { Chunking } from "./chunked.ts";
 import { countMembers, joinPages, pageMembers } from "./pages.ts";
 
 export function hashColumn(column: Column): Chunking {
-  const values = [noBytes, Buffer.from(column)];
   return {
     isNeeded: () => "maybe",
     *execute({ keys }) {
@@ -21,8 +20,14 @@ export function hashColumn(column: Column): Chunking {
       // The empty column takes a byte for each field.
       let leftBytes = answerBytesMax + count;
       for (let cursor = 0; ; ) {
-        const given = { flags: Type.hash, numbers: [cursor, pageMembers], values };
-        const [next, fields] = yield* ask<[number, Span]>(operation(Code.scanMembers, [key], given));
+        const scan = operation(Code.scanMembers, [key], {
+          flags: Type.hash,
+          cursor,
+          count: pageMembers,
+          pattern: noBytes,
+          column: Buffer.from(column),
+        });
+        const [next, fields] = yield* ask<[number, Span]>(scan);
         const page = columnOf(fields, column);
         leftBytes -= page.length;
         if (leftBytes < 0) return tooMany;

@@ -4,6 +4,7 @@ import { Code, type Operation, operation } from "../../../../engine/keyspace/ope
 import { PackedCursor } from "../../../../engine/keyspace/packed.ts";
 import { isOverLimit, type Result } from "../../../../engine/keyspace/result.ts";
 import { putOf } from "../../../../engine/operations/types/entries.ts";
+import { byRankOf } from "../../../../engine/operations/types/lists.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span, spanOf } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";
@@ -78,17 +79,21 @@ export function* eachPage(call: Call, source: Collection, count: number, visit: 
   if (call.attempt === undefined)
     yield* visitAll(yield* ask<Span>(operation(Code.members, [key], { flags: type })));
   else if (type === Type.list || type === Type.sortedSet) {
-    const code = type === Type.list ? Code.listRange : Code.sortedRange;
     for (const pager = new Pager(count); !pager.isDone; ) {
       const members = yield* pager.next<Span>(function* (wanted) {
-        return yield operation(code, [key], { numbers: [pager.offset, pager.offset + wanted - 1] });
+        return yield byRankOf(key, type, pager.offset, pager.offset + wanted - 1);
       });
       if (!(yield* visitAll(members))) return;
     }
   } else {
     for (let cursor = 0; ; ) {
-      const given = { flags: type, numbers: [cursor, pageMembers / 2], values: [noBytes] };
-      const [next, members] = yield* ask<[number, Span]>(operation(Code.scanMembers, [key], given));
+      const scan = operation(Code.scanMembers, [key], {
+        flags: type,
+        cursor,
+        count: pageMembers / 2,
+        pattern: noBytes,
+      });
+      const [next, members] = yield* ask<[number, Span]>(scan);
       if (!(yield* visitAll(members)) || next === 0) return;
       cursor = next;
     }

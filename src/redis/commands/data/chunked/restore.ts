@@ -1,5 +1,6 @@
 /** RESTORE of a collection that is too large for one write. */
 import { isRangeError } from "../../../../base/errors.ts";
+import { At } from "../../../../engine/arguments/fields.ts";
 import { PackedCursor } from "../../../../engine/keyspace/packed.ts";
 import { isOverLimit, ok } from "../../../../engine/keyspace/result.ts";
 import {
@@ -21,18 +22,21 @@ const types: ReadonlySet<number> = new Set([Type.hash, Type.set, Type.sortedSet,
 
 export const restores: Chunking = {
   // A member takes at least one byte.
-  isNeeded: ({ values }) => values[0]!.length > restoredMembersMax && types.has(contentOf(values[0]!).type),
+  isNeeded: ({ values }) => {
+    const payload = values[At.restore.payload]!;
+    return payload.length > restoredMembersMax && types.has(contentOf(payload).type);
+  },
   *execute(restore, call) {
     // The owner checks the key and the checksum before the size.
     const result = yield restore;
     if (!isOverLimit(result)) return result;
-    const { type, body } = contentOf(restore.values[0]!);
+    const { type, body } = contentOf(restore.values[At.restore.payload]!);
     if (!(yield* isWellFormed(call, type, body))) return wrongFormat;
     const destination = {
       key: restore.keys[0]!.buffer,
       type,
       notification: "restore",
-      expiry: restore.numbers[0]!,
+      expiry: restore.numbers[At.restore.expiry]!,
     };
     yield* storePages(call, destination, pagesOf(type, body));
     return ok;

@@ -1,6 +1,7 @@
 /** Chunked forms of the operations that select members by count or range. */
+import { At } from "../../../../engine/arguments/fields.ts";
 import { columnOf } from "../../../../engine/keyspace/hash-columns.ts";
-import { Code, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
+import { Code, type CodeOf, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
 import { answerMembersMax, countOf, PackedCursor, tooMany } from "../../../../engine/keyspace/packed.ts";
 import type { Result } from "../../../../engine/keyspace/result.ts";
 import { touchedMax } from "../../../../engine/operations/types/large.ts";
@@ -31,13 +32,15 @@ function* collect(total: number, attempt: (count: number, offset: number) => Ste
 
 /** SPOP. */
 export const setPops: Chunking = {
-  isNeeded: ({ numbers }) => numbers[0]! > touchedMax,
+  isNeeded: ({ numbers }) => numbers[At.setPop.count]! > touchedMax,
   *execute(pop, { context: { runtime } }) {
-    const total = Math.min(pop.numbers[0]!, yield* sizeOf(pop, Type.set));
+    const total = Math.min(pop.numbers[At.setPop.count]!, yield* sizeOf(pop, Type.set));
     if (total > answerMembersMax) return tooMany;
     const writer = new ChunkWriter();
     return joinPages(
-      yield* collect(total, (count) => writer.write({ ...pop, numbers: [count, runtime.random()] })),
+      yield* collect(total, (count) =>
+        writer.write(operation(Code.setPop, pop.keys, { count, seed: runtime.random() })),
+      ),
     );
   },
 };
@@ -50,17 +53,22 @@ function sentPartOf(members: Span, type: number, { args }: Call): Span {
 /** SRANDMEMBER, HRANDFIELD and ZRANDMEMBER. */
 export const samples: Chunking = {
   isNeeded: ({ numbers, flags }) => {
-    const count = Math.abs(numbers[0]!);
+    const count = Math.abs(numbers[At.randomMembers.count]!);
     return count > drawnMax || (flags === Type.hash && count > 1 && "maybe");
   },
   *execute(draw, call) {
     const size = yield* sizeOf(draw, draw.flags);
     if (size === 0) return new Span();
-    const wanted = Math.min(draw.numbers[0]!, size);
+    const wanted = Math.min(draw.numbers[At.randomMembers.count]!, size);
     if (Math.abs(wanted) > answerMembersMax) return tooMany;
     if (wanted > 0) return yield* distinctSample(call, draw, wanted, size);
     const parts = yield* collect(-wanted, function* (count) {
-      const drawn = yield { ...draw, numbers: [-count, call.context.runtime.random()] };
+      const seed = call.context.runtime.random();
+      const drawn = yield operation(Code.randomMembers, draw.keys, {
+        flags: draw.flags,
+        count: -count,
+        seed,
+      });
       return drawn instanceof Span ? sentPartOf(drawn, draw.flags, call) : drawn;
     });
     return joinPages(parts);
@@ -91,16 +99,18 @@ function* distinctSample(
 
 /** LREM. */
 export const listRemovals: Chunking = {
-  isNeeded: ({ numbers: [count] }) => (count === 0 || Math.abs(count!) > touchedMax) && "maybe",
+  isNeeded: ({ numbers }) => {
+    const count = numbers[At.listRemove.count]!;
+    return (count === 0 || Math.abs(count) > touchedMax) && "maybe";
+  },
   *execute(remove) {
-    const [given] = remove.numbers as [number];
+    const given = remove.numbers[At.listRemove.count]!;
     const total = Math.abs(given) || Number.POSITIVE_INFINITY;
     const writer = new ChunkWriter();
     for (let removed = 0; ; ) {
       const count = Math.min(total - removed, pageMembers);
-      const found = yield* checked<number>(
-        yield* writer.write({ ...remove, numbers: [given < 0 ? -count : count] }),
-      );
+      const numbers = remove.numbers.with(At.listRemove.count, given < 0 ? -count : count);
+      const found = yield* checked<number>(yield* writer.write({ ...remove, numbers }));
       removed += found;
       if (found < count || removed === total) return removed;
     }
@@ -114,19 +124,25 @@ interface Range {
 }
 
 function* rangeOf(range: Operation): Steps<Range> {
-  const { flags, numbers } = range;
+  const { keys, flags, numbers } = range;
+  const at = At.sortedRange;
   if ((flags & (RangeFlag.byScore | RangeFlag.byName)) === 0) {
     // Negative ranks would move as members are removed.
-    const [first, end] = ranksIn(numbers, yield* sizeOf(range, Type.sortedSet));
+    const [first, end] = ranksIn(numbers[at.min]!, numbers[at.max]!, yield* sizeOf(range, Type.sortedSet));
+    const code = range.code as CodeOf<"sortedRange" | "sortedTake">;
     return {
       total: Math.max(end - first, 0),
-      part: (count, offset) => ({ ...range, numbers: [first + offset, first + offset + count - 1] }),
+      part: (count, offset) =>
+        operation(code, keys, { flags, min: first + offset, max: first + offset + count - 1 }),
     };
   }
-  const [min, max, skipped] = numbers as [number, number, number];
+  const skipped = numbers[at.offset]!;
   return {
     total: yield* ask<number>({ ...range, code: Code.sortedRange, flags: flags | RangeFlag.count }),
-    part: (count, offset) => ({ ...range, numbers: [min, max, skipped + offset, count] }),
+    part: (count, offset) => ({
+      ...range,
+      numbers: numbers.with(at.offset, skipped + offset).with(at.count, count),
+    }),
   };
 }
 
@@ -150,7 +166,7 @@ export const rangeRemovals: Chunking = {
 
 /** ZPOPMIN and ZPOPMAX. */
 export const sortedPops: Chunking = {
-  isNeeded: ({ numbers }) => numbers[1]! >= touchedMax,
+  isNeeded: ({ numbers }) => numbers[At.sortedTake.max]! >= touchedMax,
   *execute(pop) {
     const { total, part } = yield* rangeOf(pop);
     if (total > answerMembersMax) return tooMany;
@@ -161,7 +177,8 @@ export const sortedPops: Chunking = {
 
 /** ZMPOP, on one key that exists. */
 export function* popSorted({ keys, flags, numbers }: Operation, call: Call): Steps<Result> {
-  const pop = operation(Code.sortedTake, [keys[0]!.buffer], { flags, numbers: [0, numbers[0]! - 1] });
+  const max = numbers[At.sortedPop.count]! - 1;
+  const pop = operation(Code.sortedTake, [keys[0]!.buffer], { flags, min: 0, max });
   return [0, yield* checked(yield* sortedPops.execute(pop, call))];
 }
 
