@@ -321,6 +321,15 @@ test("the ring's services get their dependencies by name, because the compiler d
   expect(linesThatMatch(wiring, /\.\.\./)).toEqual([]);
 });
 
+test("an operation's arguments are indexed by field name", () => {
+  // These index a list of members, or hold the single number of any operation.
+  const exempt = /(types\/(hashes|large|sorted-sets)|routing\/batch)\.ts$/;
+  const sources = shipped.filter(
+    ({ path, text }) => /\bOperation\b|\bExecute\b|\bChunking\b/.test(text) && !exempt.test(path),
+  );
+  expect(linesThatMatch(sources, /\b(numbers|values)(\[|\.(at|with)\()-?\d+[\]),]/)).toEqual([]);
+});
+
 test("only documented Node APIs are used", () => {
   const scripts = ["bench", "scripts", "deploy"].flatMap((folder) => sourcesUnder(folder, /\.(mjs|js|ts)$/));
   const undocumented = [
