@@ -81,11 +81,6 @@ function webPair(name: string): string {
 
 const withMemory: Labels = { ...webColumns, Memory: "RSS added" };
 
-function memorySentence(): string {
-  const [value, baseline, , unit] = caseOf("web", "4 workers: RSS added");
-  return `With 100 active users, ringcache adds ${figure(value)} ${unit} of memory in all, and Redis ${figure(baseline)} ${unit}.`;
-}
-
 const fleetLoads: Labels = {
   "3 processes, 1% writes": "sharedCache, 3 processes, 1% writes: CPU per call",
   "8 processes, 1% writes": "sharedCache, 8 processes, 1% writes: CPU per call",
@@ -171,10 +166,7 @@ export const blocks: Labels = {
       .filter((name) => runs[name].machine !== undefined)
       .map((name) => `Those of the benchmark \`${name}\` are from one with ${describe(runs[name].machine)}.`),
   ].join("\n"),
-  headline: [
-    webGrid("Traffic", headlineRows, withMemory, (name) => ratioText(ratioOf("web", name))),
-    memorySentence(),
-  ].join("\n\n"),
+  headline: webGrid("Traffic", headlineRows, webColumns, (name) => ratioText(ratioOf("web", name))),
   web: [
     webGrid("ringcache / Redis", webRows, withMemory, webPair),
     [

@@ -3,9 +3,10 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { stripVTControlCharacters } from "node:util";
 import { transformSync } from "esbuild";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { files, menu } from "../../site/pages.ts";
+import { files, menu, textOf } from "../../site/pages.ts";
 import { freePort } from "../support/free-port.ts";
 import { Cluster, Program, settled } from "../support/processes/node-process.ts";
 import { recipe } from "../support/recipes.ts";
@@ -84,7 +85,8 @@ test.each(Object.entries(methodExamples))("the example of %s has the results tha
   expect(run(script)).toEqual({ status: 0, output: "equal\n".repeat(text.split("//").length - 1) });
 });
 
-const firstExample = /^```[jt]s\n(.*?)^```$/ms.exec(readFileSync(join(root, "README.md"), "utf8"))![1]!;
+const readmeExamples = [...textOf("README.md").matchAll(/^```[jt]s\n(.*?)^```$/gms)].map(([, text]) => text!);
+const [firstExample = "", hooksExample = "", backedExample = ""] = readmeExamples;
 
 async function serve(script: string) {
   const port = await freePort();
@@ -113,6 +115,26 @@ test("the README's first example runs as two processes that share a value", asyn
   expect(await first.program.exited).toEqual({ code: null, signal: "SIGINT" });
   expect(await second.user()).toEqual(user);
   expect(first.program.stderr + second.program.stderr).toBe("");
+});
+
+test("the README has no example that these tests don't run", () => {
+  expect(readmeExamples).toHaveLength(3);
+});
+
+test("the README's hooks load before the call, and save after it", () => {
+  const script = join(folder, "hooks.mjs");
+  writeFileSync(script, hooksExample.replace("./.ringcache", join(folder, "hooks")));
+  const { status, output } = run(script);
+  expect(output).toMatch(/^load \[.*^Alice is in lobby$.*^save \[/ms);
+  expect(status).toBe(0);
+});
+
+test("the README's backed cache saves its counter, as part of the first example", async () => {
+  const script = join(folder, "backed.mjs");
+  writeFileSync(script, firstExample.replace("./.ringcache", join(folder, "backed")) + backedExample);
+  const { program } = await serve(script);
+  await expect.poll(() => stripVTControlCharacters(program.stdout)).toMatch(/key: 'home',\s+value: 1\b/);
+  expect(program.stderr).toBe("");
 });
 
 test("the guide's client replaces a value that the command has stored on three servers", {

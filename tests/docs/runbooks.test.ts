@@ -29,21 +29,15 @@ const urlOf = ({ httpPort }: NodeProcess): string => `http://127.0.0.1:${httpPor
 const startAs = (command: string): Promise<NodeProcess> =>
   cluster.add(shell.spawn(command, { node: "node-1", nats: cluster.nats })).serving();
 
-test.each([
-  [
-    "../README.md",
-    "Three servers",
-    /"value":"Alice".*Alice\n.*"owner":"node-.*"deleted":true.*"node_id":"node-1"/s,
-  ],
-  ["guides/servers.md", "Running servers", /"success":true.*Alice\n/s],
-])("the three servers of %s share a key", async (page, heading, expected) => {
+/** Starts the three servers of a walk-through on `store`, runs its other commands, and returns their output. */
+async function walkThrough(printed: readonly string[], store: string): Promise<string> {
   const ports = new Map<string, number>();
   for (const port of ["8081", "8082", "8083", "6381", "6382", "6383"]) ports.set(port, await freePort());
-  const commands = commandsOf(page, heading).map((line) =>
+  const commands = printed.map((line) =>
     line.replace("npx ", "").replace(/(808|638)\d/g, (port) => String(ports.get(port))),
   );
   for (const [i, command] of commands.slice(0, 3).entries()) {
-    const args = command.replace("./.ringcache", join(dir, "store")).split(" ").slice(1);
+    const args = command.replace(/\.\/\.ringcache|nats:\/\/localhost:4222/, store).split(" ").slice(1);
     const server = new Program(args);
     onTestFinished(async () => void (await server.kill()));
     await expect
@@ -52,7 +46,24 @@ test.each([
   }
   let output = "";
   for (const command of commands.slice(3)) output += `${await shell.succeed(command)}\n`;
-  expect(output).toMatch(expected);
+  return output;
+}
+
+test("the README's three servers share a key through NATS", async () => {
+  const [startNats, ...commands] = commandsOf("../README.md", "Three servers on NATS");
+  const [program, ...args] = startNats!.split(" ");
+  expect(program).toBe("nats-server");
+  // Only the printed arguments may enable JetStream.
+  const nats = await startNatsServer({ jetstream: false, args: [...args, "-sd", join(dir, "nats")] });
+  onTestFinished(() => nats.stop());
+  const output = await walkThrough(commands, `nats://localhost:${nats.port}`);
+  expect(output).toMatch(/"value":"Alice".*Alice\n.*"owner":"node-.*"deleted":true.*"node_id":"node-1"/s);
+  expect(output).toMatch(/^state +healthy$/m);
+});
+
+test("the three servers of the servers guide share a key", async () => {
+  const output = await walkThrough(commandsOf("guides/servers.md", "Running servers"), join(dir, "store"));
+  expect(output).toMatch(/"success":true.*Alice\n/s);
   expect(output).toMatch(/^state +healthy$/m);
 });
 
