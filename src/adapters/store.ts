@@ -17,6 +17,19 @@ interface Backable<V> {
  * Returns a cache that reads through to `load` and writes behind to `save`. An acknowledged write reaches the database, or
  * stays in the cluster until it can, and no read returns an older value. Processes that use the same `name` share the
  * entries, and any of them may save one. Values use the serializer of `cache`. Throws OPTION_INVALID and TTL_INVALID.
+ *
+ * @example
+ * const rows = new Map();
+ * const carts = backedCache(cache, "carts", {
+ *   load: (keys) => new Map(keys.map((key) => [key, rows.get(key)?.value])),
+ *   save(changes) {
+ *     for (const change of changes)
+ *       if (change.version > (rows.get(change.key)?.version ?? "")) rows.set(change.key, change);
+ *   },
+ * });
+ * await carts.set("7", ["book"]);
+ * await carts.flush();
+ * rows.get("7").value; // ["book"]
  */
 export function backedCache<V = unknown>(
   cache: Cache<never> | Cache,

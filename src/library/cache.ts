@@ -123,12 +123,24 @@ export class Cache<V = unknown> implements AsyncDisposable {
     );
   }
 
-  /** The cluster's members, partitions and warnings, as this node sees them. Throws NOT_READY and CLOSED. */
+  /**
+   * The cluster's members, partitions and warnings, as this node sees them. Throws NOT_READY and CLOSED.
+   *
+   * @example
+   * await cache.whenJoined();
+   * (await cache.status()).members.length; // 1
+   */
   status(): Promise<StatusReport> {
     return this.#keptAlive(this.#scope.host.status());
   }
 
-  /** This node's metrics in the Prometheus text format. Throws NOT_READY and CLOSED. */
+  /**
+   * This node's metrics in the Prometheus text format. Throws NOT_READY and CLOSED.
+   *
+   * @example
+   * await cache.whenJoined();
+   * (await cache.metrics()).includes("ringcache_memory_used_bytes"); // true
+   */
   metrics(): Promise<string> {
     return this.#keptAlive(this.#scope.host.metrics());
   }
@@ -137,6 +149,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Resolves once the node has joined, which takes time with `sharedCache` and `join: "background"`. Rejects with
    * CLOSED, and with every error that needs an operator, such as COORDINATION_REFUSED or JOIN_REFUSED. An ID, port or
    * data folder that is in use counts after `startTimeoutMs`. The node keeps trying, so a later call may resolve.
+   *
+   * @example
+   * await cache.whenJoined();
+   * (await cache.status()).coordination; // "connected"
    */
   async whenJoined(): Promise<void> {
     await this.#scope.host.handle.joining?.joinedUnlessBlocked();
@@ -149,6 +165,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * In an outage it resolves when an attempt to join has failed, after 3 s without the coordination store, or after
    * 10 s without a connection to running members. It waits for an unresponsive member with the only copy of a partition,
    * up to the longer of `readyTimeoutMs` and `recoveryWaitMs`.
+   *
+   * @example
+   * await cache.bindToProcess({ reportReady: false });
    */
   bindToProcess(options: BindOptions = {}): Promise<void> {
     return this.#keptAlive(bindToProcess(options, () => this.#scope.host.bind()));
@@ -159,6 +178,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * a password, and is valid until the cache closes. Resolves when the node has joined, or in an outage when
    * `bindToProcess` would. Throws OPTION_INVALID, PORT_UNUSABLE, and permanent join errors such as
    * COORDINATION_REFUSED.
+   *
+   * @example
+   * const redis = new Redis(await cache.redisUrl());
+   * await redis.ping(); // "PONG"
+   * await redis.quit();
    */
   redisUrl(): Promise<string> {
     return this.#keptAlive(this.#scope.host.redisUrl());
@@ -169,6 +193,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * throw KEY_MISSING, KEY_INVALID, KEY_TOO_LONG, DEADLINE_EXCEEDED, OVERLOADED, LINK_LOST, ABORTED and CLOSED; the
    * error's `outcome` says whether the operation may have been executed. Here and in `has` and `delete`, a number as
    * `call` is ignored, so `keys.map(cache.get, cache)` works.
+   *
+   * @example
+   * await cache.set("a", 1);
+   * await cache.get("a"); // 1
    */
   get<T extends V = V>(key: string): Promise<T | undefined>;
   get<T extends V = V>(key: string, call?: CallOptions | number): Promise<T | undefined>;
@@ -185,7 +213,13 @@ export class Cache<V = unknown> implements AsyncDisposable {
     }
   }
 
-  /** Synchronously returns a valid value from the near cache, or undefined. Throws KEY_MISSING and KEY_INVALID. */
+  /**
+   * Synchronously returns a valid value from the near cache, or undefined. Throws KEY_MISSING and KEY_INVALID.
+   *
+   * @example
+   * await cache.set("a", 1);
+   * cache.peek("a") ?? (await cache.get("a")); // 1
+   */
   peek(key: string): V | undefined {
     const value = this.#scope.nearFor(key)?.peek(key);
     if (value === undefined) requireKey(key);
@@ -197,6 +231,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * factory; the others wait or get a stale value. The result isn't stored if the key was written or invalidated
    * during the load. Throws FACTORY_FAILED and FACTORY_TIMEOUT unless there is a stale value. `signal` and `timeout`
    * end only this caller's wait. If the cache is unreachable, `factory` runs without it.
+   *
+   * @example
+   * await cache.getOrSet("user:1", async () => "Alice", { ttl: "10m" }); // "Alice"
+   * await cache.getOrSet("user:1", async () => "Bob"); // "Alice"
    */
   getOrSet<T extends V, Own = V>(
     this: Cache<Own>,
@@ -228,6 +266,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Like `getOrSet`, but calls `factory` with the missing keys in batches of up to 256. Failed keys are listed in
    * `errors`; the others are still returned. `timeout` applies per key, and `signal` aborts the whole call.
+   *
+   * @example
+   * const names = await cache.getOrSetMany(["1", "2"], ({ keys }) => keys.map((id) => [id, "user " + id]));
+   * names.get("2"); // "user 2"
    */
   getOrSetMany<T extends V, Own = V>(
     this: Cache<Own>,
@@ -252,6 +294,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Invalidates all entries with any of the tags, in all namespaces. It sends a message to every member, even if no
    * entry has a tag, so it costs more than `delete`. Once it resolves, no read returns those entries again. Rejects if a
    * partition is unreachable; retrying is safe.
+   *
+   * @example
+   * await cache.set("a", 1, { tags: ["prices"] });
+   * await cache.invalidateTag(["prices", "stock"]);
+   * await cache.get("a"); // undefined
    */
   invalidateTag(tag: string | readonly string[], options?: InvalidateOptions): Promise<void> {
     return this.#keptAlive(invalidateTag(this.#scope, tag, options));
@@ -262,12 +309,23 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * rate-limit counters and locks, so on the cache itself it logs everyone out. `{ only: "cached" }` keeps those; below
    * feature level 5 it throws UPGRADE_INCOMPLETE and removes nothing. Throws OPTION_INVALID if the namespace's full
    * name exceeds 254 bytes.
+   *
+   * @example
+   * await cache.set("a", 1);
+   * await cache.clear({ only: "cached" });
+   * await cache.get("a"); // undefined
    */
   clear(options?: ClearOptions): Promise<void> {
     return this.#keptAlive(clear(this.#scope, options));
   }
 
-  /** Returns the value and its metadata, even if it is stale, or undefined if the key doesn't exist. */
+  /**
+   * Returns the value and its metadata, even if it is stale, or undefined if the key doesn't exist.
+   *
+   * @example
+   * await cache.set("a", 1, { tags: ["prices"] });
+   * (await cache.entry("a")).tags; // ["prices"]
+   */
   entry(key: string, call?: CallOptions): Promise<Entry<V> | undefined> {
     return readEntry(this.#scope, key, call);
   }
@@ -275,6 +333,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Stores a value. With `if`, the result says whether the condition was met. Also throws VALUE_TOO_LARGE (over 16
    * MiB), TTL_INVALID and OPTION_INVALID.
+   *
+   * @example
+   * await cache.set("a", 1, { ttl: "10m" });
+   * (await cache.set("a", 2, { if: "absent" })).stored; // false
    */
   set(key: string, value: V, options: SetOptions & { readonly if: Condition }): Promise<Stored>;
   set(key: string, value: V, options?: SetOptions): Promise<void>;
@@ -295,6 +357,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Serialized bytes are compared, so JSON objects with a different field order are not equal. The ttl applies to the
    * new value; omitted or 0 means no expiry. Also throws VALUE_TOO_LARGE (both values together over 16 MiB) and
    * TTL_INVALID.
+   *
+   * @example
+   * await cache.compareAndSet("order", undefined, "open"); // true
+   * await cache.compareAndSet("order", "paid", "sent"); // false
    */
   compareAndSet(key: string, expected: V | undefined, value: V, options?: SetOptions): Promise<boolean> {
     return compareAndSet(this.#scope, key, expected, value, setOptionsOf(options, "compareAndSet"));
@@ -305,6 +371,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * undefined, nothing is changed. Expiry and tags are kept unless `options` overrides them. Concurrent updates take
    * turns, and `next` may run more than once. Throws VERSION_CHANGED after 50 attempts, if `next` is slow or other
    * writes keep changing the entry.
+   *
+   * @example
+   * await cache.update("cart", (items = []) => [...items, "book"]); // ["book"]
    */
   update(
     key: string,
@@ -319,6 +388,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Adds an integer to a counter and returns the sum. A missing key counts as 0. The `ttl` starts at the first
    * increment, and the cache's `defaults` don't change it. The counter is evicted like any entry of its namespace, so
    * use `rateLimit` for limits.
+   *
+   * @example
+   * await cache.increment("visits", 5, { ttl: "1h" }); // 5
    */
   increment(key: string, by = 1, options?: SetOptions): Promise<number> {
     return increment(this.#scope, key, by, options);
@@ -328,22 +400,43 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Counts a call against a fixed window, in one round trip, or with `tolerance` mostly in none. Each `name` and
    * window length has its own counter. Counters have their own share of memory, an eighth of `maxMemory`, within
    * which nothing evicts them. Throws OPTION_INVALID.
+   *
+   * @example
+   * (await cache.rateLimit("alice", { name: "login", limit: 5, window: "15m" })).remaining; // 4
    */
   rateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
     return rateLimit(this.#scope, key, options);
   }
 
-  /** Deletes the entry and returns whether it existed. */
+  /**
+   * Deletes the entry and returns whether it existed.
+   *
+   * @example
+   * await cache.set("a", 1);
+   * await cache.delete("a"); // true
+   */
   async delete(key: string, call?: CallOptions | number): Promise<boolean> {
     return await this.#scope.execute(this.#scope.deletion(key), isOne, callOptionsOf(call, "delete"));
   }
 
-  /** Atomically reads and deletes the entry: of concurrent callers, only one gets the value. */
+  /**
+   * Atomically reads and deletes the entry: of concurrent callers, only one gets the value.
+   *
+   * @example
+   * await cache.set("code", 1234);
+   * await cache.pull("code"); // 1234
+   * await cache.pull("code"); // undefined
+   */
   pull(key: string, call?: CallOptions): Promise<V | undefined> {
     return pull(this.#scope, key, call);
   }
 
-  /** Checks whether the entry exists, without fetching its value. */
+  /**
+   * Checks whether the entry exists, without fetching its value.
+   *
+   * @example
+   * await cache.has("a"); // false
+   */
   async has(key: string, call?: CallOptions | number): Promise<boolean> {
     return await exists(this.#scope, key, callOptionsOf(call, "has"));
   }
@@ -351,13 +444,24 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Expires the entry now and returns whether it existed. An entry stored with `stale` becomes stale; any other is
    * removed.
+   *
+   * @example
+   * await cache.set("a", 1, { ttl: "10m", stale: "1h" });
+   * await cache.expire("a"); // true
+   * (await cache.entry("a")).isStale; // true
    */
   async expire(key: string, call?: CallOptions): Promise<boolean> {
     checkCall(call, "expire");
     return await this.#scope.execute(ofKey(Code.outdate, this.#scope.key(key)), isOne, call);
   }
 
-  /** Sets a new `ttl`, counted from now, and returns whether the entry exists. 0 means no expiry. */
+  /**
+   * Sets a new `ttl`, counted from now, and returns whether the entry exists. 0 means no expiry.
+   *
+   * @example
+   * await cache.set("a", 1, { ttl: "10m" });
+   * await cache.touch("a", "1h"); // true
+   */
   async touch(key: string, ttl: Duration, call?: CallOptions): Promise<boolean> {
     checkCall(call, "touch");
     if (ttl === undefined)
@@ -371,6 +475,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Reads several keys with one message per owner. Missing keys are omitted, and failed keys are listed in `errors`.
+   *
+   * @example
+   * await cache.set("a", 1);
+   * [...(await cache.getMany(["a", "b"]))]; // [["a", 1]]
    */
   getMany<T extends V = V>(keys: Iterable<string>): Promise<Results<T>>;
   getMany<T extends V = V>(keys: Iterable<string>, call?: CallOptions): Promise<Results<T>>;
@@ -378,12 +486,23 @@ export class Cache<V = unknown> implements AsyncDisposable {
     return this.#keptAlive(getMany(this.#scope, keys, call));
   }
 
-  /** Stores each entry independently. Failed keys are listed in `errors`. */
+  /**
+   * Stores each entry independently. Failed keys are listed in `errors`.
+   *
+   * @example
+   * (await cache.setMany([["a", 1], ["b", 2]], { ttl: "10m" })).errors.size; // 0
+   */
   setMany(entries: Iterable<readonly [string, V]>, options?: SetOptions): Promise<Results<true>> {
     return this.#keptAlive(setMany(this.#scope, entries, options));
   }
 
-  /** Deletes several keys and returns whether each existed. Failed keys are listed in `errors`. */
+  /**
+   * Deletes several keys and returns whether each existed. Failed keys are listed in `errors`.
+   *
+   * @example
+   * await cache.set("a", 1);
+   * [...(await cache.deleteMany(["a", "b"]))]; // [["a", true], ["b", false]]
+   */
   deleteMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<boolean>> {
     return this.#keptAlive(deleteMany(this.#scope, keys, call));
   }
@@ -391,12 +510,26 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Yields every key except locks once, in no particular order. Keys added or removed during iteration may or may not
    * appear.
+   *
+   * @example
+   * await cache.set("user:1", "Alice");
+   * for await (const key of cache.keys({ prefix: "user:" })) {
+   *   key; // "user:1"
+   * }
    */
   keys(options: IterationOptions = {}): AsyncGenerator<string, void> {
     return iterateKeys(this.#scope, options);
   }
 
-  /** Like `keys`, but yields key-value pairs. Holds one page in memory at a time. */
+  /**
+   * Like `keys`, but yields key-value pairs. Holds one page in memory at a time.
+   *
+   * @example
+   * await cache.set("a", 1);
+   * for await (const entry of cache.entries()) {
+   *   entry; // ["a", 1]
+   * }
+   */
   entries(options: IterationOptions = {}): AsyncGenerator<[string, V], void> {
     return iterateEntries(this.#scope, options);
   }
@@ -405,6 +538,15 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Yields changes to entries across the cluster. It emits a `gap` first, and again whenever changes may have been
    * missed because a partition moved, a node was unreachable or the consumer was too slow. Reload your state at each
    * gap. Ends when the loop exits or the cache closes. Also throws OPTION_INVALID and UPGRADE_INCOMPLETE.
+   *
+   * @example
+   * for await (const change of cache.watch({ key: "a" })) {
+   *   if (change.type === "gap") await cache.set("a", 1);
+   *   else {
+   *     change; // { type: "set", key: "a" }
+   *     break;
+   *   }
+   * }
    */
   watch(options: WatchOptions = {}): AsyncIterableIterator<Change> {
     return watch(this.#scope, options);
@@ -413,12 +555,23 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Acquires a lock, or returns undefined if it is still held after `wait`. The lock expires after `ttl`, so a
    * crashed holder can't keep it. Locks are entries with the key prefix `lock:` and are never evicted.
+   *
+   * @example
+   * const lock = await cache.lock("invoices", { ttl: "10m" });
+   * await cache.lock("invoices", { ttl: "10m" }); // undefined
+   * await lock.release(); // true
    */
   lock(key: string, options: LockOptions): Promise<Lease | undefined> {
     return this.#keptAlive(lock(this.#scope, key, options));
   }
 
-  /** Returns a lightweight view of the keys prefixed with `name:`, with its own options. Throws OPTION_INVALID. */
+  /**
+   * Returns a lightweight view of the keys prefixed with `name:`, with its own options. Throws OPTION_INVALID.
+   *
+   * @example
+   * await cache.namespace("users", { defaults: { ttl: "10m" } }).set("1", "Alice");
+   * await cache.get("users:1"); // "Alice"
+   */
   namespace<W = V>(name: string, options: NamespaceOptions<W> = {}): Cache<W> {
     return new Cache(this.#scope.host, namespaceScopeOf(this.#scope, name, options));
   }
@@ -426,11 +579,19 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Hands over this process's partitions, leaves the ring and releases the node's resources. If `sharedCache` was
    * called several times, the last cache to close does that. Has no effect on a namespace.
+   *
+   * @example
+   * await cache.close();
+   * await cache.get("a").catch((error) => error.code); // "CLOSED"
    */
   async close(): Promise<void> {
     if (this.#scope.prefix === "") await (this.#release?.() ?? this.#scope.host.close());
   }
 
+  /**
+   * @example
+   * await using closedAtEndOfScope = cache;
+   */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }

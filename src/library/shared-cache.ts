@@ -53,6 +53,10 @@ export interface SharedCache<V = unknown> extends Cache<V> {
  * Returns a cache that this process shares with all others of the same `coordination`. Its node joins at the first
  * call, at `bindToProcess`, or when an HTTP server of the process listens, and hands its entries over when the process
  * ends. Further calls for the same cluster use the same node. Throws OPTION_INVALID.
+ *
+ * @example
+ * const cache = sharedCache({ coordination: "./.ringcache" });
+ * await cache.getOrSet("user:1", async () => "Alice", { ttl: "10m" }); // "Alice"
  */
 export function sharedCache<V = unknown>(options: SharedCacheOptions<V>): SharedCache<V> {
   checkEssentials(options ?? {});

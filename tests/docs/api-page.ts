@@ -4,15 +4,23 @@ import { join } from "node:path";
 import { withDeprecations } from "../../scripts/bundle/public-api.mjs";
 import { bounds } from "../../src/config/bounds.ts";
 import { defaultNodeConfig, evictionPolicies } from "../../src/config/config.ts";
-import { methodExamples } from "./method-examples.ts";
 import { optionGroups } from "./option-groups.ts";
 
 const comment = String.raw`(?:/\*\*((?:(?!\*/)[\s\S])*)\*/\n *)?`;
 
-/** Converts a doc comment to a line of Markdown. */
-function textOf(commented: string | undefined): string {
-  return (commented ?? "")
-    .replace(/^\s*\* ?/gm, "")
+/** Splits a doc comment into its description and its `@example`, which must be the last tag. */
+function partsOf(commented = ""): { text: string; example: string } {
+  const [description = "", example = ""] = commented.replace(/^ *\* ?/gm, "").split(/^@example\n/m);
+  return { text: textOf(description), example: example.trimEnd() };
+}
+
+function exampleBlock(example: string): string {
+  return example && `\`\`\`js\n${example}\n\`\`\``;
+}
+
+/** Converts a description to a line of Markdown. */
+function textOf(description: string): string {
+  return description
     .replace(/\{@link\s+(?:[^\s}]+ )?([^}]+)\}/g, "`$1`")
     .replace(/```[\s\S]*?```/g, "")
     .replace(/\s+/g, " ")
@@ -35,6 +43,8 @@ interface Member {
   readonly name: string;
   readonly declaration: string;
   readonly text: string;
+  /** Empty if there is none. */
+  readonly example: string;
 }
 
 /** The text of a comment's `@deprecated` tag. */
@@ -47,11 +57,11 @@ function* membersOf(body: string): Generator<Member> {
   for (const [, commented, declaration] of body.matchAll(pattern)) {
     if (/^(#|(private )?constructor\b)/.test(declaration!)) continue;
     const name = /^(?:(?:readonly|static|get) )*([\w.[\]]*)/.exec(declaration!)![1]!;
-    yield { name, declaration: onOneLine(declaration!), text: textOf(commented) };
+    yield { name, declaration: onOneLine(declaration!), ...partsOf(commented) };
   }
 }
 
-function itemOf({ declaration, text }: Member): string {
+function itemOf({ declaration, text }: Pick<Member, "declaration" | "text">): string {
   return `- ${code(declaration.replace(/(?<=^|[{;] )readonly /g, ""))}${text === "" ? "" : `: ${text}`}`;
 }
 
@@ -101,14 +111,14 @@ export function declarationOf(name: string, source: string): Member & { readonly
   return {
     name,
     declaration: `${kind} ${name}${/^[<(:]/.test(head) ? "" : " "}${onOneLine(head)}`,
-    text: textOf(commented),
+    ...partsOf(commented),
     members: whole === null ? [] : [...membersOf(whole[1]!)],
   };
 }
 
 type Declaration = ReturnType<typeof declarationOf>;
 
-export function chapterOf({ name, declaration, text, members }: Declaration): string[] {
+export function chapterOf({ name, declaration, text, example, members }: Declaration): string[] {
   const advice = adviceOf(text);
   if (advice !== undefined) return [`## ${name}`, "", `**Deprecated.** ${advice}`, ""];
   return [
@@ -116,7 +126,9 @@ export function chapterOf({ name, declaration, text, members }: Declaration): st
     "",
     code(declaration),
     "",
-    ...[text, details[name]].flatMap((paragraph) => (paragraph ? [paragraph, ""] : [])),
+    ...[text, exampleBlock(example), details[name]].flatMap((paragraph) =>
+      paragraph ? [paragraph, ""] : [],
+    ),
     ...memberLines(members),
   ];
 }
@@ -144,7 +156,6 @@ function optionItemOf({ name, declaration, text }: Member): string {
     value !== "" && !/default/i.test(text) && `Default: ${preset}.`,
   ];
   return itemOf({
-    name,
     declaration: declaration.replace(/^readonly \w+\??/, name === "coordination" ? name : `${name}?`),
     text: [text, ...notes].filter(Boolean).join(" "),
   });
@@ -196,17 +207,22 @@ function methodSection(name: string, overloads: readonly Member[]): string[] {
     `### cache${name.startsWith("[") ? "" : "."}${name}`,
     ...signatures.map(({ declaration }) => code(declaration)),
     overloads[0]!.text,
-    `\`\`\`js${methodExamples[name]}\n\`\`\``,
+    exampleBlock(overloads[0]!.example),
   ].flatMap((paragraph) => (paragraph === "" ? [] : [paragraph, ""]));
 }
+
+/** These open the chapter of `Cache`; the other methods follow in the order of the source. */
+const leadingMethods = ["getOrSet", "getOrSetMany", "get", "set", "delete", "invalidateTag", "namespace"];
 
 /** Gives each method with an example its own section. */
 function cacheChapter(cache: Declaration): string[] {
   const text =
     "Each example starts with an empty `cache`, and a comment shows the value of its line. `Redis` is the class of ioredis.";
+  const withExample = cache.members.filter(({ example }) => example !== "").map(({ name }) => name);
+  const methods = [...new Set([...leadingMethods, ...withExample])];
   return [
-    ...chapterOf({ ...cache, text, members: cache.members.filter(({ name }) => !(name in methodExamples)) }),
-    ...Object.keys(methodExamples).flatMap((name) =>
+    ...chapterOf({ ...cache, text, members: cache.members.filter(({ name }) => !methods.includes(name)) }),
+    ...methods.flatMap((name) =>
       methodSection(
         name,
         cache.members.filter((member) => member.name === name),

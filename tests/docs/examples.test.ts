@@ -11,7 +11,7 @@ import { freePort } from "../support/free-port.ts";
 import { Cluster, Program, settled } from "../support/processes/node-process.ts";
 import { recipe } from "../support/recipes.ts";
 import { type NatsServer, startNatsServer } from "../support/servers/nats.ts";
-import { methodExamples } from "./method-examples.ts";
+import { backedExamples, functionExamples, methodExamples } from "./method-examples.ts";
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 // Inside the package, so that importing `ringcache` resolves to the build.
@@ -71,15 +71,22 @@ test.each(["NATS", "a folder"])(
   },
 );
 
-test.each(Object.entries(methodExamples))("the example of %s has the results that it shows", (name, text) => {
+const docExamples = [
+  ...Object.entries({ ...methodExamples, ...functionExamples }),
+  ...Object.entries(backedExamples).map(([name, text]) => [`backed.${name}`, text] as const),
+];
+
+test.each(docExamples)("the example of %s has the results that it shows", (name, text) => {
   const result = /^ *(.*); \/\/ (.*)$/gm;
   const script = join(folder, `method-${name.replace(/\W/g, "")}.mjs`);
   const options = { coordination: `${script}.store`, redis: name === "redisUrl" };
   const program = `import { deepStrictEqual } from "node:assert";
     import { sharedCache } from "ringcache";
+    import { backedCache } from "ringcache/store";
     ${text.includes("new Redis") ? 'import { Redis } from "ioredis";' : ""}
-    const cache = sharedCache(${JSON.stringify(options)});
-    ${text.replace(result, 'deepStrictEqual($1, $2); console.log("equal");')}`;
+    ${name === "sharedCache" ? "" : `const cache = sharedCache(${JSON.stringify(options)});`}
+    ${name.startsWith("backed.") ? 'const backed = backedCache(cache, "empty", { load: () => new Map(), save() {} });' : ""}
+    ${text.replace("./.ringcache", options.coordination).replace(result, 'deepStrictEqual($1, $2); console.log("equal");')}`;
   // Older versions of Node.js lack `await using`.
   writeFileSync(script, transformSync(program, { target: "node20" }).code);
   expect(run(script)).toEqual({ status: 0, output: "equal\n".repeat(text.split("//").length - 1) });

@@ -5,6 +5,7 @@ import { fileURLToPath } from "node:url";
 import { API, type Symbol as Declared, type Project, SymbolFlags } from "typescript/unstable/sync";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { withDeprecations } from "../../scripts/bundle/public-api.mjs";
+import { backedExamples, functionExamples, methodExamples } from "../docs/method-examples.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 // Inside the package, so that importing `ringcache` resolves to the build.
@@ -40,6 +41,28 @@ const discouraged = `import { type Cache, jsonSerializer, type NodeSnapshot, rat
       node.drain(), node.ring.ownsKey(""), cache.status()];
   }`;
 
+/** Each expression that a user may hover over, with the example that the editor must show. */
+const hovered = [
+  ...Object.entries(functionExamples),
+  ...Object.entries(backedExamples).map(([name, example]) => [`backed.${name}`, example] as const),
+  ...Object.entries(methodExamples)
+    .filter(([name]) => !name.startsWith("["))
+    .flatMap(([name, example]) =>
+      // `SharedCache` redeclares `namespace` without a comment, so editors show that of `Cache`.
+      (name === "namespace" ? ["created"] : ["shared", "created"]).map(
+        (one) => [`${one}.${name}`, example] as const,
+      ),
+    ),
+];
+const hovering = `import { createCache, sharedCache } from "ringcache";
+  import { backedCache } from "ringcache/store";
+  export async function use() {
+    const shared = sharedCache({ coordination: "folder" });
+    const created = await createCache();
+    const backed = backedCache(shared, "name", { load: () => new Map(), save() {} });
+    ${hovered.map(([expression]) => `${expression};`).join("\n")}
+  }`;
+
 let api: API;
 let project: Project;
 beforeAll(() => {
@@ -49,6 +72,8 @@ beforeAll(() => {
     "imports.ts": imports,
     "discouraged.mts": discouraged,
     "discouraged.cts": discouraged,
+    "hovering.mts": hovering,
+    "hovering.cts": hovering,
     ...Object.fromEntries(taughtCode.map((text, i) => [`taught-${i}.ts`, text])),
   };
   rmSync(folder, { recursive: true, force: true });
@@ -117,6 +142,32 @@ test.each(["discouraged.mts", "discouraged.cts"])(
     expect(project.program.getSemanticDiagnostics(join(folder, file))).toEqual([]);
     expect(struckThroughIn(file, discouraged).join(" ")).toBe(
       "NodeSnapshot close inside jsonSerializer ratesBetween sign snapshot",
+    );
+  },
+);
+
+test.each(["hovering.mts", "hovering.cts"])(
+  "the published types have the examples, as seen from %s",
+  (file) => {
+    const { checker } = project;
+    const shown = hovered.map(([expression]) => {
+      const found = checker.getSymbolAtPosition(
+        join(folder, file),
+        hovering.indexOf(`${expression};`) + expression.length - 1,
+      )!;
+      const symbol = found.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(found) : found;
+      expect(symbol.declarations[0]!.path).toContain("/dist/");
+      return [expression, symbol.getJsDocTags(checker).find(({ name }) => name === "example")?.text];
+    });
+    expect(shown).toEqual(hovered);
+    expect(hovered.map(([expression]) => expression)).toEqual(
+      expect.arrayContaining([
+        "sharedCache",
+        "shared.getOrSet",
+        "created.get",
+        "backedCache",
+        "backed.update",
+      ]),
     );
   },
 );

@@ -51,7 +51,12 @@ export class BackedCache<V = unknown> {
     });
   }
 
-  /** Returns the value, or undefined if the key has none. A miss is loaded once in the whole cluster. */
+  /**
+   * Returns the value, or undefined if the key has none. A miss is loaded once in the whole cluster.
+   *
+   * @example
+   * await backed.get("7"); // undefined
+   */
   async get(key: string, call?: CallOptions): Promise<V | undefined> {
     checkCall(call, "get");
     const cached = this.#scope.counts.read(await read(this.#scope, key, call, readRules));
@@ -69,7 +74,13 @@ export class BackedCache<V = unknown> {
     return results;
   }
 
-  /** Stores the value, and resolves once the cluster has it. It is saved within `delay`. */
+  /**
+   * Stores the value, and resolves once the cluster has it. It is saved within `delay`.
+   *
+   * @example
+   * await backed.set("7", ["book"]);
+   * await backed.get("7"); // ["book"]
+   */
   async set(key: string, value: V, call?: CallOptions): Promise<void> {
     checkCall(call, "set");
     await this.#store(key, this.#scope.codec.encode(value), {}, call);
@@ -81,7 +92,12 @@ export class BackedCache<V = unknown> {
     await this.#store(key, absent, {}, call);
   }
 
-  /** Like `Cache.update`, but first loads a missing entry. */
+  /**
+   * Like `Cache.update`, but first loads a missing entry.
+   *
+   * @example
+   * await backed.update("7", (items = []) => [...items, "book"]); // ["book"]
+   */
   async update(
     key: string,
     next: (value: V | undefined) => V | undefined | Promise<V | undefined>,
@@ -91,7 +107,12 @@ export class BackedCache<V = unknown> {
     return await keptAlive(this.#scope.host.runtime, this.#updates.update(key, next, call));
   }
 
-  /** Adds a whole number and returns the sum. A key without a value counts as 0. Throws FIELD_INVALID. */
+  /**
+   * Adds a whole number and returns the sum. A key without a value counts as 0. Throws FIELD_INVALID.
+   *
+   * @example
+   * await backed.increment("views", 5); // 5
+   */
   async increment(key: string, by = 1, call?: CallOptions): Promise<number> {
     if (!Number.isSafeInteger(by))
       throw new RingcacheError("FIELD_INVALID", `increment requires a whole number, not ${described(by)}`);
@@ -120,6 +141,10 @@ export class BackedCache<V = unknown> {
   /**
    * Saves every write that any process had acknowledged before the call. It retries until `timeout`, and then throws
    * SAVE_FAILED with the last error, or DEADLINE_EXCEEDED.
+   *
+   * @example
+   * await backed.set("7", ["book"]);
+   * await backed.flush({ timeout: "30s" });
    */
   async flush(call?: CallOptions): Promise<void> {
     checkCall(call, "flush");
