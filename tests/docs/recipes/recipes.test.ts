@@ -50,6 +50,17 @@ test.each([
   expect([await next.product(), old.program.stderr]).toEqual([product, ""]);
 });
 
+test("the watch recipe follows the changes of another process, and ends with the cache", async () => {
+  const [one, other] = await twoProcesses(recipe("Watching changes"));
+  await expect.poll(() => other.output()).toMatch(/^gap \{\}\n/);
+  await one.evaluate('flags.set("shop", { newCheckout: true })');
+  await expect.poll(() => other.evaluate("current")).toEqual({ newCheckout: true });
+  await one.evaluate('flags.delete("shop")');
+  await expect.poll(() => other.evaluate("current")).toEqual({});
+  await other.evaluate("cache.close()");
+  expect(other.program.stderr).toBe("");
+});
+
 test("the rateLimit recipe counts the calls of all processes", async () => {
   const [one, other] = await twoProcesses(recipe("Rate limits"));
   expect([await one.output(), await other.output()]).toEqual(["true 2\n", "true 1\n"]);
