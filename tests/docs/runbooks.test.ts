@@ -37,7 +37,10 @@ async function walkThrough(printed: readonly string[], store: string): Promise<s
     line.replace("npx ", "").replace(/(808|638)\d/g, (port) => String(ports.get(port))),
   );
   for (const [i, command] of commands.slice(0, 3).entries()) {
-    const args = command.replace(/\.\/\.ringcache|nats:\/\/localhost:4222/, store).split(" ").slice(1);
+    const args = command
+      .replace(/\.\/\.ringcache|nats:\/\/localhost:4222/, store)
+      .split(" ")
+      .slice(1);
     const server = new Program(args);
     onTestFinished(async () => void (await server.kill()));
     await expect
