@@ -124,8 +124,8 @@ export function chapterOf({ name, declaration, text, example, members }: Declara
   return [
     `## ${name}`,
     "",
-    code(declaration),
-    "",
+    // The heading says as much.
+    ...(declaration === `interface ${name}` ? [] : [code(declaration), ""]),
     ...[text, exampleBlock(example), details[name]].flatMap((paragraph) =>
       paragraph ? [paragraph, ""] : [],
     ),

@@ -17,7 +17,7 @@ import { methodExamples } from "./method-examples.ts";
 
 const generatedFrom = (source: string): string => `<!-- Generated from ${source} -->`;
 
-/** The heading of each command group, in the page's order. */
+/** The name of each command group, in the page's order. */
 const commandGroups: Readonly<Record<string, string>> = {
   generic: "Keys",
   string: "Strings",
@@ -35,6 +35,30 @@ const commandGroups: Readonly<Record<string, string>> = {
   cluster: "Cluster",
 };
 
+/** The page has the summaries of these commands, because Redis's documentation would mislead. */
+const differingCommands = [
+  ...[
+    "OBJECT IDLETIME",
+    "OBJECT REFCOUNT",
+    "TOUCH",
+    "UNLINK",
+    "ASKING",
+    "READONLY",
+    "READWRITE",
+    "CLUSTER LINKS",
+  ],
+  ...[
+    "DEBUG",
+    "LASTSAVE",
+    "MEMORY DOCTOR",
+    "MEMORY MALLOC-STATS",
+    "MEMORY PURGE",
+    "MODULE LIST",
+    "ROLE",
+    "SWAPDB",
+  ],
+];
+
 test("docs/reference/redis-commands.md lists every command of the Redis server", async () => {
   // A container such as CLIENT has no handler; its subcommands are listed instead.
   const commands = Object.entries(commandDefinitions)
@@ -42,26 +66,33 @@ test("docs/reference/redis-commands.md lists every command of the Redis server",
     .map(([name, { group, summary }]) => ({ name: name.replace("|", " ").toUpperCase(), group, summary }))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
   expect(new Set(commands.map(({ group }) => group))).toEqual(new Set(Object.keys(commandGroups)));
-  const sections = Object.entries(commandGroups).flatMap(([group, heading]) => [
-    `## ${heading}`,
-    "",
-    "| Command | Description |",
-    "|---|---|",
-    ...commands
-      .filter((command) => command.group === group)
-      .map(({ name, summary }) => `| \`${name}\` | ${summary} |`),
-    "",
-  ]);
+  expect(commands.map(({ name }) => name)).toEqual(expect.arrayContaining(differingCommands));
+  const groups = Object.entries(commandGroups).map(([group, heading]) => {
+    const names = commands.filter((command) => command.group === group).map(({ name }) => name);
+    return `| ${heading} | ${names.join(", ")} |`;
+  });
+  const notes = commands
+    .filter(({ name }) => differingCommands.includes(name))
+    .map(({ name, summary }) => `| ${name} | ${summary} |`);
   const page = [
     "# Redis commands",
     "",
-    "The Redis port accepts these commands, with the same syntax as Redis. See also the",
+    "The Redis port accepts these commands, with the same syntax as Redis. `COMMAND DOCS` describes each. See also the",
     "[differences from Redis](redis.md#how-it-differs-from-redis), the [size limits](redis.md#limits) and the",
     "[unsupported commands](redis.md#unsupported-commands).",
     "",
     generatedFrom("src/redis/commands/"),
     "",
-    ...sections,
+    "| Group | Commands |",
+    "|---|---|",
+    ...groups,
+    "",
+    "These commands do less than in Redis, as do [some others](redis.md#other-commands):",
+    "",
+    "| Command | Behaviour |",
+    "|---|---|",
+    ...notes,
+    "",
   ].join("\n");
   await expect(page).toMatchFileSnapshot("../../docs/reference/redis-commands.md");
 });
@@ -88,24 +119,40 @@ test("docs/reference/errors.md is the table of errors", async () => {
 });
 
 /** The page describes these fields once. An event's row repeats a field's description only if it differs. */
-const commonLogFields: Readonly<Record<string, string>> = {
-  err: "the error with its stack",
-  error: "error message",
-  epoch: "partition map epoch",
-  location: "the store's URL without credentials, or its folder",
-  member: "node id",
-  partition: "partition number",
+const commonLogFields: Readonly<Record<string, readonly string[]>> = {
+  door: ["`http` or `redis`"],
+  err: ["the error with its stack"],
+  error: ["error message", "cause of the failure", "the cause", "why"],
+  epoch: ["partition map epoch"],
+  location: ["the store's URL without credentials, or its folder"],
+  member: ["node id"],
+  partition: ["partition number"],
+  partitions: ["count"],
+  peer: ["the other node's id", "its id"],
+  code: ["error code"],
+  maxMemoryBytes: ["the limit", "the node's limit"],
 };
 
-test("docs/reference/logs.md is the table of log events", async () => {
-  const rows = Object.entries(logEvents).map(([event, entry]) => {
-    const { level, fields, meaning }: LogEventEntry = entry;
-    const described = Object.entries(fields).map(([field, what]) => {
-      const name = field.replace("?", "");
-      return commonLogFields[name] === what ? `\`${name}\`` : `\`${name}\`: ${what}`;
-    });
-    return `| \`${event}\` | ${level} | ${described.join("; ")} | ${meaning} |`.replaceAll("|  |", "| |");
+function logRow([event, { fields, meaning }]: [string, LogEventEntry]): string {
+  const described = Object.entries(fields).map(([field, what]) => {
+    const name = field.replace("?", "");
+    return what === "name" || commonLogFields[name]?.includes(what) ? `\`${name}\`` : `\`${name}\`: ${what}`;
   });
+  return `| \`${event}\` | ${described.join("; ")} | ${meaning} |`.replaceAll("|  |", "| |");
+}
+
+test("docs/reference/logs.md is the table of log events", async () => {
+  const events = Object.entries<LogEventEntry>(logEvents);
+  const levels = ["error", "warn", "info", "debug"];
+  expect(new Set(events.map(([, { level }]) => level))).toEqual(new Set(levels));
+  const tables = levels.flatMap((level) => [
+    `### Level ${level}`,
+    "",
+    "| event | fields | meaning |",
+    "|---|---|---|",
+    ...events.filter(([, entry]) => entry.level === level).map(logRow),
+    "",
+  ]);
   const page = [
     "# Logs",
     "",
@@ -139,16 +186,13 @@ test("docs/reference/logs.md is the table of log events", async () => {
     "`drain-incomplete`, `isolated`, `fenced`, `nats-closed`, `defect` and `defect-survived`. An occasional `…-retry` or",
     "`…-unanswered` event is harmless; investigate if they repeat.",
     "",
-    "Unless a row says otherwise, `error` is an error's message, and `err` has its `type`, `message` and `stack`. `member` is a",
-    "node's ID, `partition` a partition's number, and `epoch` the version of the partition map. `location` is the store's folder,",
-    "or its URL without credentials.",
+    "Unless a row says otherwise, `error` is an error's message, and `err` has its `type`, `message` and `stack`. `member` and `peer` are",
+    "node IDs, `partition` is a partition's number, `partitions` a count, and `epoch` the version of the partition map. `door` is `http` or",
+    "`redis`, and `code` an error code. `location` is the store's folder, or its URL without credentials.",
     "",
     generatedFrom("src/telemetry/log-events.ts"),
     "",
-    "| event | level | fields | meaning |",
-    "|---|---|---|---|",
-    ...rows,
-    "",
+    ...tables,
   ].join("\n");
   await expect(page).toMatchFileSnapshot("../../docs/reference/logs.md");
 });
@@ -160,29 +204,49 @@ function commandList(commands: readonly string[]): string {
   return commands.map((command) => `\`${command}\``).join(" ");
 }
 
+const variableOf = (name: string): string => `RINGCACHE_${name.toUpperCase().replaceAll("-", "_")}`;
+
+/** The table above the options shows the formats and units. */
+function validValuesOf({ bound }: Option<unknown>["kind"]): string {
+  return bound
+    .replace(/^a duration with a unit, such as .*?, from /, "a duration from ")
+    .replace(/^a size with a unit, such as 512mb or 2gb, /, "a size of ")
+    .replace(/^an address such as .*?free port\)/, "an address")
+    .replace(/^the path of (?=a )|^one of |^a whole number from /, "");
+}
+
+/** These also join through the coordination store, so they take its options. */
+const storeCommands: readonly CommandName[] = options.nats.commands;
+
+function commandsOf({ commands }: Option<unknown>): string {
+  const groups = Object.entries({ "store commands": storeCommands, "cluster commands": clusterCommands });
+  const [label, group = []] = groups.find(([, all]) => all.every((one) => commands.includes(one))) ?? [];
+  return [commandList(commands.filter((one) => !group.includes(one))), label].filter(Boolean).join(", ");
+}
+
 /** One row of the options page. */
 function optionRow(name: string, option: Option<unknown>): string {
-  const { kind, env, commands, description, defaultIn = {} } = option;
+  const { kind, description, defaultIn = {} } = option;
   const preset = (text: string): string => (text === "" || kind.placeholder === "" ? "" : `\`${text}\``);
   const presets = [
     preset(option.default),
     ...Object.entries(defaultIn).map(([command, text]) => `${preset(text)} in \`${command}\``),
   ].join(", ");
-  const cells = [
-    `\`--${name}\``,
-    description,
-    presets,
-    // The table above the options shows the formats and units.
-    kind.bound.replace(/^a duration with a unit, such as .*?, from /, "a duration from "),
-    env === undefined ? "" : `\`${env}\``,
-    clusterCommands.every((command) => commands.includes(command))
-      ? `${commandList(commands.filter((command) => !clusterCommands.includes(command)))} and the cluster commands`
-      : commandList(commands),
-  ];
+  const cells = [`\`--${name}\``, description, presets, validValuesOf(kind), commandsOf(option)];
   return `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`.replaceAll("|  |", "| |");
 }
 
 test("docs/reference/options.md is the table of options", async () => {
+  const withVariable = optionNames.filter((name) => "env" in options[name]);
+  expect(withVariable.map((name) => (options[name] as Option<unknown>).env)).toEqual(
+    withVariable.map(variableOf),
+  );
+  const table = (names: typeof optionNames): string[] => [
+    "| option | description | default | valid values | commands |",
+    "|---|---|---|---|---|",
+    ...names.map((name) => optionRow(name, options[name])),
+    "",
+  ];
   const page = [
     "# Command-line options",
     "",
@@ -196,62 +260,59 @@ test("docs/reference/options.md is the table of options", async () => {
     "|---|---|---|",
     "| size | `512mb`, `512M`, `512Mi`, `1 GiB`, `1.5g`, `1073741824`, `50%` | Every unit is a power of 1024. A plain number is bytes. |",
     "| duration | `500ms`, `1.5s`, `5 min`, `1m30s`, `1h`, `7 days` | Needs a unit, except in `--ttl`, where a plain number is seconds. `1M` is refused as ambiguous. |",
+    "| address | `:8080`, `host:8080`, `[::1]:8080` | Port 0 picks any free port. |",
     "| boolean | `true`, `1`, `yes`, `on`; `false`, `0`, `no`, `off` | On the command line: `--insecure` or `--insecure=false`. |",
     "| choice | `info`, `INFO` | Redis's `allkeys-lru`, `noeviction` and, for `--fsync`, `no` are accepted too. |",
     "",
-    "**A flag that has no effect**, such as `--fsync` without `--data`, causes a warning on stderr. One that leaves the target",
-    "or the permissions in doubt, such as `--url` with `--coordination`, is a usage error, although `recover` only warns. See",
-    "[Connecting a command](../operations/monitoring.md#connecting-a-command).",
-    "",
+
     "**Environment values** are stripped of surrounding whitespace and quotes. A password keeps both, with a warning; only a",
-    "trailing line break is removed. An unknown `RINGCACHE_` variable causes a warning on stderr.",
+    "trailing line break is removed. An unknown `RINGCACHE_` variable, or a flag that has no effect, causes a warning.",
     "",
-    "**Files of `node --env-file`** are read a second time, to restore settings that Node's parser drops. A line that is not",
-    "`NAME=VALUE`, or a value that a quote or an unquoted `#` cuts short, causes a warning.",
+    "**Files of `node --env-file`** are read a second time, to restore settings that Node's parser drops.",
     "",
-    "**Text files** may be UTF-8 or, with a byte order mark, UTF-16, and may have CRLF line endings. An empty password file",
-    "is rejected.",
+    "**Text files** may be UTF-8 or, with a byte order mark, UTF-16, and may have CRLF line endings.",
     "",
-    "**Passwords** belong in environment variables or files, because the process list shows the command line until the",
-    "program has started. To use a file, such as a Docker or Kubernetes secret, append `_FILE` to the variable name:",
-    "`RINGCACHE_NATS_FILE` names a file that contains the value of `RINGCACHE_NATS`. Errors, logs and reports never show",
-    "passwords.",
+    "**Passwords** belong in [variables or files](../operations/security.md#secrets). Errors, logs and reports never show them.",
     "",
-    "**Exit codes** are 2 for a usage error and 1 if the command fails, for example because a port is in use or the store is",
-    "unreachable. The reason is printed on stderr.",
+    "**Exit codes** are 2 for a usage error and 1 if the command fails. The reason is printed on stderr.",
     "",
     `In the last column, the *cluster commands* are ${commandList(clusterCommands).replaceAll(" ", ", ")}.`,
+    `The *store commands* are those and ${commandList(storeCommands.filter((command) => !clusterCommands.includes(command))).replaceAll(" ", ", ")}.`,
     "",
     generatedFrom("src/cli/args/options.ts"),
     "",
-    "| option | description | default | valid values | environment | commands |",
-    "|---|---|---|---|---|---|",
-    ...optionNames.map((name) => optionRow(name, options[name])),
+    "## Options with an environment variable",
     "",
+    "The variable is the option's name in upper case, after `RINGCACHE_`: `--max-memory` is `RINGCACHE_MAX_MEMORY`.",
+    "",
+    ...table(withVariable),
+    "## Other options",
+    "",
+    ...table(optionNames.filter((name) => !withVariable.includes(name))),
   ].join("\n");
   await expect(page).toMatchFileSnapshot("../../docs/reference/options.md");
 });
 
 test("docs/reference/metrics.md is the table of metrics", async () => {
   const cell = (words: string): string => words.replaceAll("|", "\\|");
-  const head = ["| metric | labels | description | advice |", "|---|---|---|---|"];
+  const head = ["| metric and labels | description | advice |", "|---|---|---|"];
   const chapters = Object.entries({ ...metricTable, "Cached queries": queryMetrics }).flatMap(
     ([chapter, rows]) => [
       `## ${chapter}`,
       "",
       ...head,
       ...rows.map(({ name, type, labels, help, advice }) => {
-        const names = labels.map((label) => `\`${label}\``).join(" ");
-        return `| \`${name}\` (${type}) | ${names} | ${cell(help)} | ${cell(advice)} |`.replace(
-          "|  |",
-          "| |",
-        );
+        const names = labels.length === 0 ? "" : `{${labels.join(", ")}}`;
+        return `| \`${name}${names}\` (${type}) | ${cell(help)} | ${cell(advice)} |`;
       }),
       "",
     ],
   );
-  const ofProcess = Object.entries(processMetrics).map(([name, { help, advice }]) =>
-    `| \`${name}\` | ${cell(help)} | ${cell(advice)} |`.replace("|  |", "| |"),
+  const ofProcess = Object.entries(processMetrics).flatMap(([name, { help, advice }]) =>
+    advice === "" ? [] : [`| \`${name}\` | ${cell(help)} | ${cell(advice)} |`],
+  );
+  const standard = Object.entries(processMetrics).flatMap(([name, { advice }]) =>
+    advice === "" ? [`\`${name}\``] : [],
   );
   const page = [
     "# Metrics",
@@ -271,6 +332,8 @@ test("docs/reference/metrics.md is the table of metrics", async () => {
     "| metric | description | advice |",
     "|---|---|---|",
     ...ofProcess,
+    "",
+    `Also exported: ${standard.join(", ")}.`,
     "",
   ].join("\n");
   await expect(page).toMatchFileSnapshot("../../docs/reference/metrics.md");
