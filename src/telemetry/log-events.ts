@@ -25,8 +25,7 @@ export const logEvents = {
   reloading: {
     level: "info",
     fields: { signal: "`SIGHUP` or `SIGUSR2`" },
-    meaning:
-      "The node checks its files now. Each one that has changed logs `file-reloaded` or `file-refused`.",
+    meaning: "The node checks its files now.",
   },
   "file-reloaded": {
     level: "info",
@@ -61,7 +60,7 @@ export const logEvents = {
     level: "warn",
     fields: { doors: "`http`, `redis` or both" },
     meaning:
-      "These servers listen on external addresses without users or a password, so remote clients are rejected. Set `--users`, or `--insecure` to allow unauthenticated access.",
+      "These servers listen on external addresses without users or a password, so remote clients are rejected.",
   },
   "auth-failed": {
     level: "warn",
@@ -108,8 +107,7 @@ export const logEvents = {
   "ready-incomplete": {
     level: "warn",
     fields: { partitions: "number of moving or under-replicated partitions", timeoutMs: "`--ready-timeout`" },
-    meaning:
-      "`--ready-timeout` expired before rebalancing and replication finished. `GET /ready` succeeds as soon as no partition depends on a single node.",
+    meaning: "`--ready-timeout` expired before rebalancing and replication finished.",
   },
   "start-waits": {
     level: "warn",
@@ -125,8 +123,7 @@ export const logEvents = {
   "thread-failed": {
     level: "error",
     fields: { error: "cause of the failure", err },
-    meaning:
-      "The thread of a `sharedCache` node has died. Its unanswered writes fail with outcome `unknown`, and a new thread joins.",
+    meaning: "The thread of a `sharedCache` node has died.",
   },
   "writes-unconfirmed": {
     level: "warn",
@@ -138,7 +135,7 @@ export const logEvents = {
     level: "warn",
     fields: { name: "the backed cache", err },
     meaning:
-      "A backed cache's `save` has failed. The message names a key. Its entries stay unsaved and are retried. Logged at most once a minute.",
+      "A backed cache's `save` has failed. Its entries stay unsaved and are retried. Logged at most once a minute.",
   },
   "flush-incomplete": {
     level: "warn",
@@ -199,7 +196,7 @@ export const logEvents = {
   "disk-failed": {
     level: "error",
     fields: { error },
-    meaning: "A write to the data folder failed. The message says whether persistence has stopped.",
+    meaning: "A write to the data folder failed.",
   },
   "folder-adopted": {
     level: "info",
@@ -216,8 +213,7 @@ export const logEvents = {
   "disk-stalled": {
     level: "error",
     fields: { stalledMs: "how long the write or sync has been pending" },
-    meaning:
-      "The disk doesn't complete a journal write or sync, so writes wait. After `--disk-timeout` it counts as failed, unless this node is alone or most disks stall together.",
+    meaning: "The disk doesn't complete a journal write or sync, so writes wait.",
   },
   "defect-survived": {
     level: "error",
@@ -290,13 +286,13 @@ export const logEvents = {
     level: "warn",
     fields: { member: "node id", address: "advertised `host:port`" },
     meaning:
-      "A node was not admitted because of a connectivity problem or an incompatible release. The message says what to do. Admission is retried.",
+      "A node was not admitted because of a connectivity problem or an incompatible release. Admission is retried.",
   },
   outsider: {
     level: "error",
     fields: { members: "the members that it can't reach" },
     meaning:
-      "This node sees running members in the coordination store, but has a two-way connection with none. Until it has one or they have stopped, it neither coordinates nor founds a cluster.",
+      "This node sees running members in the coordination store, but has a two-way connection with none.",
   },
   "store-copy": {
     level: "error",
@@ -340,7 +336,7 @@ export const logEvents = {
       aheadMs: "milliseconds by which each member's clock is ahead",
     },
     meaning:
-      "Wall clocks differ. TTLs are unaffected, but absolute expiry times (`EXPIREAT`) are off by the skew. Synchronize the clocks, for example with NTP.",
+      "Wall clocks differ. TTLs are unaffected, but absolute expiry times (`EXPIREAT`) are off by the skew.",
   },
   isolated: {
     level: "error",
@@ -356,8 +352,7 @@ export const logEvents = {
   "fenced-again": {
     level: "error",
     fields: { address: "advertised `host:port`", waitMs: "delay before rejoining" },
-    meaning:
-      "This node was declared dead again soon after rejoining, and backs off before the next attempt. The message lists the members that can't reach it.",
+    meaning: "This node was declared dead again soon after rejoining, and backs off before the next attempt.",
   },
   "rejoin-failed": { level: "warn", fields: { error }, meaning: "Rejoining failed and will be retried." },
   "advertised-silent": {
@@ -384,7 +379,7 @@ export const logEvents = {
     level: "warn",
     fields: { error },
     meaning:
-      "This node is connected to the coordination store, but its writes fail, so it can't renew its lease. The error says what to change.",
+      "This node is connected to the coordination store, but its writes fail, so it can't renew its lease.",
   },
   "store-takes": {
     level: "info",
@@ -394,8 +389,7 @@ export const logEvents = {
   "single-zone": {
     level: "warn",
     fields: { zone: "the zone" },
-    meaning:
-      "All members are in one named zone, so no partition has a replica. Add a member in another zone, or unset `--zone` on all nodes.",
+    meaning: "All members are in one named zone, so no partition has a replica.",
   },
   "settings-differ": {
     level: "warn",
@@ -491,8 +485,7 @@ export const logEvents = {
   "partitions-handed-back": {
     level: "info",
     fields: { partitions: "count", nodes: "nodes that have them on disk" },
-    meaning:
-      "This node has no disk, and is the last to stop. Its partitions will resume from the disks that last held them, without the entries that have changed since.",
+    meaning: "This node has no disk, and is the last to stop.",
   },
   "unsaved-entries-lost": {
     level: "warn",
@@ -510,7 +503,7 @@ export const logEvents = {
     level: "error",
     fields: { partitions: "count", silent: "unresponsive members" },
     meaning:
-      "All holders of these partitions are unresponsive, but may still be serving behind a network partition. Operations fail until one returns, is confirmed dead or is given up (`members-lost`). If they are permanently lost, run `ringcache recover --accept-loss NODE` to restart the partitions empty.",
+      "All holders of these partitions are unresponsive, but may still be serving behind a network partition. If they are permanently lost, run `ringcache recover --accept-loss NODE` to restart the partitions empty.",
   },
   "disk-loading": {
     level: "info",
@@ -545,7 +538,7 @@ export const logEvents = {
       partitions: "number of partitions that can't be served from this disk",
     },
     meaning:
-      "The writes in part of the journal are lost. Other replicas replace the affected partitions; those without one restart empty. The journal and its intact writes go to the attic: see `entries-salvaged`.",
+      "The writes in part of the journal are lost. The journal and its intact writes go to the attic: see `entries-salvaged`.",
   },
   "journal-not-kept": {
     level: "warn",
@@ -639,7 +632,7 @@ export const logEvents = {
     level: "warn",
     fields: { partition, bytes: "the memory that it needs", maxMemoryBytes: "the limit" },
     meaning:
-      "This node has begun to refuse replicas, because entries that can't be evicted would exceed `--max-memory`. Partitions that fit on no other node stay under-replicated.",
+      "This node has begun to refuse replicas, because entries that can't be evicted would exceed `--max-memory`.",
   },
   "exempt-memory-low": {
     level: "warn",
@@ -716,8 +709,7 @@ export const logEvents = {
   "table-write-unanswered": {
     level: "debug",
     fields: { error },
-    meaning:
-      "The coordination store didn't confirm a partition map write. The map is read back before any further decision.",
+    meaning: "The coordination store didn't confirm a partition map write.",
   },
   "table-read-failed": {
     level: "debug",
@@ -728,8 +720,7 @@ export const logEvents = {
   "store-disconnected": {
     level: "warn",
     fields: { location, error },
-    meaning:
-      "The PostgreSQL connection was lost, or the coordination folder can't be read. Partitions with replicas stay available while the node retries.",
+    meaning: "The PostgreSQL connection was lost, or the coordination folder can't be read.",
   },
   "dev-in-memory": {
     level: "warn",
@@ -757,8 +748,7 @@ export const logEvents = {
   "nats-disconnected": {
     level: "warn",
     fields: { location },
-    meaning:
-      "The NATS connection was lost. Partitions with replicas stay available while the node reconnects.",
+    meaning: "The NATS connection was lost.",
   },
   "nats-reconnected": { level: "info", fields: { location }, meaning: "The NATS connection was restored." },
   "nats-error": { level: "warn", fields: { location, error }, meaning: "NATS reported an error." },
@@ -838,7 +828,7 @@ export const logEvents = {
     level: "error",
     fields: { missing: "missing members" },
     meaning:
-      "The cluster doesn't restart yet, because these members have or may have a newer partition map, or still run on another coordination store. The message says what to do.",
+      "The cluster doesn't restart yet, because these members have or may have a newer partition map, or still run on another coordination store.",
   },
   "restore-unanswered": {
     level: "debug",

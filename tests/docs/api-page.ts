@@ -24,6 +24,7 @@ function textOf(description: string): string {
     .replace(/\{@link\s+(?:[^\s}]+ )?([^}]+)\}/g, "`$1`")
     .replace(/```[\s\S]*?```/g, "")
     .replace(/\s+/g, " ")
+    .replace(/ Throws OPTION_INVALID\./, "") // The pages say so once.
     .trim();
 }
 
@@ -148,11 +149,12 @@ const optionSources = {
 function optionItemOf({ name, declaration, text }: Member): string {
   const rowOf = <T>(table: Readonly<Record<string, T>>): T | undefined => table[name];
   const range = rowOf(bounds.ranges);
-  const bound = range ? `a whole number from ${range.min} to ${range.max}` : rowOf(bounds.names)?.bound;
+  const syntax = rowOf(bounds.names)?.bound;
   const value = rowOf({ ...defaultNodeConfig }) ?? "";
   const preset = name === "node" ? "the host name and a unique suffix" : code(JSON.stringify(value));
   const notes = [
-    bound && `Must be ${bound}.`,
+    range && `An integer from ${range.min} to ${range.max}.`,
+    syntax && `Must be ${syntax}.`,
     value !== "" && !/default/i.test(text) && `Default: ${preset}.`,
   ];
   return itemOf({
@@ -281,7 +283,7 @@ export function apiPage(root: string): string {
     "alphabetical order. [Library behaviour](library.md) has the exact rules.",
     "The other entry points are in the [adapter API](adapter-api.md) and [the ring](ring.md).",
     "",
-    "Fields are read-only. Deprecated exports come last, and internal members are omitted. Both still work, but editors strike them through.",
+    "Invalid options throw OPTION_INVALID. Fields are read-only. Deprecated exports come last, and internal members are omitted. Both still work, but editors strike them through.",
     "",
     "<!-- Generated from the type declarations -->",
     "",

@@ -130,6 +130,17 @@ const commonLogFields: Readonly<Record<string, readonly string[]>> = {
   partitions: ["count"],
   peer: ["the other node's id", "its id"],
   code: ["error code"],
+  address: ["client address"],
+  user: ["requesting user; empty without users", "user name"],
+  to: ["target node"],
+  hook: ["`onOwn` or `onRelease`"],
+  database: ["URL without credentials"],
+  entries: ["entries loaded"],
+  client: ["client ID"],
+  sha: ["the script's SHA-1"],
+  replicas: ["replica count"],
+  setting: ["the option"],
+  zone: ["the zone"],
   maxMemoryBytes: ["the limit", "the node's limit"],
 };
 
@@ -143,8 +154,9 @@ function logRow([event, { fields, meaning }]: [string, LogEventEntry]): string {
 
 test("docs/reference/logs.md is the table of log events", async () => {
   const events = Object.entries<LogEventEntry>(logEvents);
-  const levels = ["error", "warn", "info", "debug"];
-  expect(new Set(events.map(([, { level }]) => level))).toEqual(new Set(levels));
+  const levels = ["error", "warn", "info"];
+  const debug = events.filter(([, { level }]) => level === "debug").map(([event]) => `\`${event}\``);
+  expect(new Set(events.map(([, { level }]) => level))).toEqual(new Set([...levels, "debug"]));
   const tables = levels.flatMap((level) => [
     `### Level ${level}`,
     "",
@@ -174,10 +186,9 @@ test("docs/reference/logs.md is the table of log events", async () => {
     "",
     "## Process warnings",
     "",
-    "Without a `log`, the library emits one process warning for each kind of lasting fault, such as a failed disk, an expiring",
-    "certificate, or a loaded value that can't be stored. An outage counts after 30 s, and a failure that is retried counts if it keeps recurring.",
+    "Without a `log`, the library emits one process warning for each kind of lasting fault. An outage counts after 30 s, and a failure that is retried counts if it keeps recurring.",
     "A failed join, a dead thread and unconfirmed writes at exit warn even with a `log`. These warnings have the `name` `RingcacheWarning`.",
-    'Node prints them to stderr, and passes them to `process.on("warning")`.',
+
     "[Troubleshooting](../troubleshooting.md#warning-codes) explains each code.",
     "",
     "## Events",
@@ -188,11 +199,16 @@ test("docs/reference/logs.md is the table of log events", async () => {
     "",
     "Unless a row says otherwise, `error` is an error's message, and `err` has its `type`, `message` and `stack`. `member` and `peer` are",
     "node IDs, `partition` is a partition's number, `partitions` a count, and `epoch` the version of the partition map. `door` is `http` or",
-    "`redis`, and `code` an error code. `location` is the store's folder, or its URL without credentials.",
+    "`redis`, and `code` an error code. `location` is the store's folder, or its URL without credentials. `address` is a client's, and",
+    "`user` is empty on a node without users.",
     "",
     generatedFrom("src/telemetry/log-events.ts"),
     "",
     ...tables,
+    "### Level debug",
+    "",
+    `These events need no action, and their messages explain them: ${debug.join(", ")}.`,
+    "",
   ].join("\n");
   await expect(page).toMatchFileSnapshot("../../docs/reference/logs.md");
 });
@@ -303,22 +319,26 @@ test("docs/reference/metrics.md is the table of metrics", async () => {
       ...head,
       ...rows.map(({ name, type, labels, help, advice }) => {
         const names = labels.length === 0 ? "" : `{${labels.join(", ")}}`;
-        return `| \`${name}${names}\` (${type}) | ${cell(help)} | ${cell(advice)} |`;
+        return `| \`${name}${names}\` (${type}) | ${cell(help)} | ${cell(advice)} |`.replace("|  |", "| |");
       }),
       "",
     ],
   );
+  const isStandard = (name: string, advice: string): boolean =>
+    advice === "" && !name.startsWith("ringcache_");
   const ofProcess = Object.entries(processMetrics).flatMap(([name, { help, advice }]) =>
-    advice === "" ? [] : [`| \`${name}\` | ${cell(help)} | ${cell(advice)} |`],
+    isStandard(name, advice)
+      ? []
+      : [`| \`${name}\` | ${cell(help)} | ${cell(advice)} |`.replace("|  |", "| |")],
   );
   const standard = Object.entries(processMetrics).flatMap(([name, { advice }]) =>
-    advice === "" ? [`\`${name}\``] : [],
+    isStandard(name, advice) ? [`\`${name}\``] : [],
   );
   const page = [
     "# Metrics",
     "",
     "Every node serves these metrics in the Prometheus text format at `GET /metrics`. Labels never contain keys or client",
-    "addresses. For alerts and dashboards, see [Monitoring](../operations/monitoring.md). The metrics of cached queries appear only in",
+    "addresses. [Alerts](alerts.md) says how to respond to faults. The metrics of cached queries appear only in",
     "`cache.metrics()` of a process that has a [query cache](../guides/queries.md).",
     "",
     generatedFrom("src/telemetry/metrics/"),
@@ -328,6 +348,7 @@ test("docs/reference/metrics.md is the table of metrics", async () => {
     "",
     "These metrics come from prom-client. There is one set per process, even if it runs several nodes, as `ringcache dev`",
     "does. Event loop lag and garbage collection are measured from the first scrape. Some metrics exist only on Linux.",
+    "The delay statistics include the 0.1 s sampling interval.",
     "",
     "| metric | description | advice |",
     "|---|---|---|",
@@ -393,7 +414,8 @@ test("docs/reference/adapter-api.md matches the type declarations of every adapt
     "# Adapter API",
     "",
     "These are the functions and options of each adapter. A store also has the methods that its framework defines.",
-    "[Adapter behaviour](adapters.md) and [Query cache](query-cache.md) have the exact rules. Fields are read-only.",
+    "[Adapter behaviour](adapters.md) and [Query cache](query-cache.md) have the exact rules. Fields are read-only,",
+    "and invalid options throw OPTION_INVALID.",
     "",
     generatedFrom("src/adapters/"),
     "",

@@ -15,7 +15,7 @@ export const backedMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Age of the oldest unsaved write in this node's partitions.",
     labels: [],
-    advice: "If it far exceeds `delay`, saves are failing, or no running process defines the backed cache.",
+    advice: "",
     read: ({ unsaved }) => one(unsaved.ageSeconds),
   },
   {
@@ -23,7 +23,7 @@ export const backedMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Unsaved entries whose last save has failed.",
     labels: [],
-    advice: "`cache.status()`, `ringcache status` and the dashboard show the last error with its key.",
+    advice: "",
     read: ({ unsaved }) => one(unsaved.failing),
   },
   {

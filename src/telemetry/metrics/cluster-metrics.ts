@@ -37,8 +37,7 @@ export const partitionMetrics: readonly Metric[] = [
     type: "counter",
     help: "Partitions that restarted empty on this node because no replica survived.",
     labels: [],
-    advice:
-      "Data was lost and must be reloaded by the application. Find out why the nodes failed, and review `--backups` and `--zone`.",
+    advice: "",
     read: ({ partitionsLost }) => one(partitionsLost),
   },
   {
@@ -46,7 +45,7 @@ export const partitionMetrics: readonly Metric[] = [
     type: "counter",
     help: "Replicas on this node that were promoted after their owner died.",
     labels: [],
-    advice: "No data was lost, but a node died or was disconnected. Find the cause.",
+    advice: "",
     read: ({ moves }) => one(moves.failovers),
   },
   {
@@ -107,7 +106,7 @@ export const partitionMetrics: readonly Metric[] = [
     type: "counter",
     help: "Bytes received for replica syncs.",
     labels: [],
-    advice: "As above.",
+    advice: "",
     read: ({ copyBytesReceived }) => one(copyBytesReceived),
   },
 ];
@@ -118,7 +117,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Always 1. The labels give the node id, cluster name and release.",
     labels: ["node", "platform", "release"],
-    advice: "Use it to map `instance` to a node id. Two releases indicate an upgrade in progress.",
+    advice: "Two releases indicate an upgrade in progress.",
     read: ({ node, platform, release }) => [{ labels: { node, platform, release }, value: 1 }],
   },
   {
@@ -144,8 +143,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Whether this node is connected to the coordination store.",
     labels: [],
-    advice:
-      "Without the coordination store, replicated partitions stay available, but moves, joins and failovers stop. Unreplicated partitions become unavailable when the lease expires.",
+    advice: "",
     read: ({ isConnected }) => flag(isConnected),
   },
   {
@@ -153,8 +151,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Whether the coordination store accepts this node's writes while it is connected.",
     labels: [],
-    advice:
-      "If 0, check the store's free space, permissions and limits. The error is in `warnings` of `GET /status` and in the `store-refuses` log event.",
+    advice: "",
     read: ({ isStoring }) => flag(isStoring),
   },
   {
@@ -162,7 +159,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Whether an option that must match on all members has different values.",
     labels: ["setting"],
-    advice: "`ringcache status` lists the nodes and their values. Restart the misconfigured nodes.",
+    advice: "",
     read: ({ differingSettings }) =>
       Object.entries(differingSettings).map(([setting, differs]) => ({
         labels: { setting },
@@ -174,7 +171,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Current warnings of this node, of any kind.",
     labels: [],
-    advice: "If above 0, `ringcache status` shows them.",
+    advice: "",
     read: ({ warnings }) => one(warnings),
   },
   {
@@ -182,7 +179,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Time until the next certificate in each of this node's TLS files expires. Negative after the expiry.",
     labels: ["file"],
-    advice: "Replace the file in time. The node reloads it.",
+    advice: "",
     read: ({ certificatesRemainingMs }) =>
       Object.entries(certificatesRemainingMs).map(([file, ms]) => ({
         labels: { file },
@@ -203,7 +200,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Lease duration (--lease).",
     labels: [],
-    advice: "Compare with the lease age.",
+    advice: "",
     read: ({ leaseMs }) => one(leaseMs / 1_000),
   },
   {
@@ -211,8 +208,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Epoch of this node's latest partition map.",
     labels: [],
-    advice:
-      "Should match on all nodes. A lagging node isn't receiving updates from the coordination store. Constant growth indicates a flapping node.",
+    advice: "",
     read: ({ epoch }) => one(epoch),
   },
   {
@@ -220,7 +216,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Whether this node is the coordinator.",
     labels: [],
-    advice: "Should be 1 on exactly one node. Investigate if there is none for longer than a lease.",
+    advice: "",
     read: ({ isCoordinator }) => flag(isCoordinator),
   },
   {
@@ -228,7 +224,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Live members in this node's partition map.",
     labels: [],
-    advice: "Should equal the number of members that you run.",
+    advice: "",
     read: ({ cluster }) => one(cluster.members),
   },
   {
@@ -236,7 +232,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Client nodes known to this node.",
     labels: [],
-    advice: 'Should equal the number of processes with `role: "client"` or `--role client`.',
+    advice: "",
     read: ({ cluster }) => one(cluster.clients),
   },
   {
@@ -244,8 +240,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Live nodes that are unreachable at their advertised addresses, including nodes refused admission for that reason.",
     labels: [],
-    advice:
-      "If above 0, check `--advertise` and firewalls. See `warnings` of `GET /status`, and `address-suspected` and `member-refused` in the log.",
+    advice: "",
     read: ({ suspectedAddresses }) => one(suspectedAddresses),
   },
   {
@@ -253,7 +248,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Under-replicated partitions in the cluster, according to this node.",
     labels: [],
-    advice: "Expected after a failure. If it persists, check `ringcache_copies_total` and the owners' logs.",
+    advice: "",
     read: ({ cluster }) => one(cluster.underReplicated),
   },
   {
@@ -261,8 +256,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Partitions without a live owner, according to this node.",
     labels: [],
-    advice:
-      "Their operations wait or time out. Expected for up to one lease after a failure. If it persists, check the coordination store and the coordinator.",
+    advice: "Their operations wait or time out. Expected for up to one lease after a failure.",
     read: ({ cluster }) => one(cluster.unowned),
   },
   {
@@ -270,7 +264,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Partitions moving to a new owner, according to this node.",
     labels: [],
-    advice: "Expected while nodes join or leave. If it persists, check `ringcache_handoffs_total`.",
+    advice: "",
     read: ({ cluster }) => one(cluster.moving),
   },
 ];
@@ -281,8 +275,7 @@ export const linkMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Offset of the peer's wall clock, measured by pings. Positive if the peer is ahead.",
     labels: ["peer"],
-    advice:
-      "Above one second, synchronize the clocks. Skew affects absolute expiry times such as `EXPIREAT`, but not TTLs.",
+    advice: "",
     read: ({ clocksAheadMs }) =>
       Object.entries(clocksAheadMs).map(([peer, aheadMs]) => ({ labels: { peer }, value: aheadMs / 1_000 })),
   },
@@ -291,7 +284,7 @@ export const linkMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Whether this node's link to the peer is open.",
     labels: ["peer"],
-    advice: "If 0 between two live nodes, check the network and firewalls.",
+    advice: "",
     read: (snapshot) => ofPeers(snapshot, ({ up }) => (up ? 1 : 0)),
   },
   {
@@ -323,7 +316,7 @@ export const linkMetrics: readonly Metric[] = [
     type: "counter",
     help: "Bytes sent to the peer, including operations, replies, replication and replica syncs.",
     labels: ["peer"],
-    advice: "Use it to size the network between nodes.",
+    advice: "",
     read: (snapshot) => ofPeers(snapshot, ({ bytesOut }) => bytesOut),
   },
   {
@@ -339,7 +332,7 @@ export const linkMetrics: readonly Metric[] = [
     type: "counter",
     help: "Bytes received from the peer.",
     labels: ["peer"],
-    advice: "Use it to size the network between nodes.",
+    advice: "",
     read: (snapshot) => ofPeers(snapshot, ({ bytesIn }) => bytesIn),
   },
   {

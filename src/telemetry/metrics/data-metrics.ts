@@ -9,8 +9,7 @@ export const operationMetrics: readonly Metric[] = [
     type: "counter",
     help: "Operations from this node's clients, wherever they were executed, by API and outcome.",
     labels: ["door", "operation", "outcome"],
-    advice:
-      "Any `outcome` other than `ok` is an [error](errors.md) returned to a client. `deadline_exceeded` and `link_lost` indicate failures of nodes or the coordination store, `overloaded` excess load, and `memory_full` a full node with `--eviction none`.",
+    advice: "Any `outcome` other than `ok` is an [error](errors.md) returned to a client.",
     read: ({ operations }) =>
       apis.flatMap((api, i) =>
         operationKinds.flatMap((operation, kind) =>
@@ -166,7 +165,7 @@ export const storageMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Memory limit for entries (--max-memory).",
     labels: [],
-    advice: "A node with a lower limit fills up first, which evicts its entries from all replicas.",
+    advice: "",
     read: ({ memoryMaxBytes }) => one(memoryMaxBytes),
   },
   {
@@ -191,7 +190,7 @@ export const storageMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Memory limit for buffers (--max-buffers).",
     labels: [],
-    advice: "Add it to `--max-memory` when sizing a container.",
+    advice: "",
     read: ({ buffersMaxBytes }) => one(buffersMaxBytes),
   },
   {
@@ -199,7 +198,7 @@ export const storageMetrics: readonly Metric[] = [
     type: "counter",
     help: "Clients disconnected because buffers exceeded --max-buffers.",
     labels: [],
-    advice: "Look for slow readers or raise `--max-buffers`. See `buffers-full` in the log.",
+    advice: "",
     read: ({ clientsClosed }) => one(clientsClosed),
   },
   {
@@ -207,7 +206,7 @@ export const storageMetrics: readonly Metric[] = [
     type: "counter",
     help: "Requests rejected because they or their replies didn't fit in --max-buffers.",
     labels: [],
-    advice: "As above. Clients receive `OVERLOADED` and can retry.",
+    advice: "Clients receive `OVERLOADED` and can retry.",
     read: ({ requestsRefused }) => one(requestsRefused),
   },
   {
@@ -215,7 +214,7 @@ export const storageMetrics: readonly Metric[] = [
     type: "counter",
     help: "Entries evicted from this node's partitions because of memory pressure here or on a replica.",
     labels: [],
-    advice: "Add memory or nodes if the hit ratio suffers.",
+    advice: "",
     read: ({ evicted }) => one(evicted),
   },
   {
@@ -223,7 +222,7 @@ export const storageMetrics: readonly Metric[] = [
     type: "counter",
     help: "Entries removed from this node's partitions because their TTL expired.",
     labels: [],
-    advice: "No action is needed.",
+    advice: "",
     read: ({ expired }) => one(expired),
   },
 ];

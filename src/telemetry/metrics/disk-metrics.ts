@@ -40,7 +40,7 @@ export const diskMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Size of the data folder's attic, which holds data that the cluster no longer serves.",
     labels: [],
-    advice: "Above 0: inspect the files, restore them if you want the data back, then delete them.",
+    advice: "",
     read: ofDisk(({ atticBytes }) => one(atticBytes)),
   },
   {
@@ -48,7 +48,7 @@ export const diskMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Free space on the data folder's file system.",
     labels: [],
-    advice: "Below 128 MiB, writes that add data are rejected. Free up space or use a larger disk.",
+    advice: "Below 128 MiB, writes that add data are rejected.",
     read: ofDisk(({ freeBytes }) => (freeBytes === null ? [] : one(freeBytes))),
   },
   {
@@ -65,8 +65,7 @@ export const diskMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Whether this node rejects writes that add data because its disk is full.",
     labels: [],
-    advice:
-      "Clients receive `DISK_FULL`. Reads and deletes still work. Writes resume automatically once space is freed.",
+    advice: "",
     read: ofDisk(({ isFull }) => flag(isFull)),
   },
   {
@@ -74,8 +73,7 @@ export const diskMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Whether persistence has stopped because the disk failed.",
     labels: [],
-    advice:
-      "See `disk-failed` in the log and replace the disk. With `--disk-error stop`, the node drains and exits.",
+    advice: "",
     read: ofDisk(({ hasFailed }) => flag(hasFailed)),
   },
   {
@@ -92,7 +90,7 @@ export const diskMetrics: readonly Metric[] = [
     type: "counter",
     help: "Bytes sent for syncs to restarted nodes.",
     labels: ["by"],
-    advice: "As above.",
+    advice: "",
     read: ({ rejoins }) => each("by", { delta: rejoins.delta.sentBytes, fill: rejoins.fill.sentBytes }),
   },
   {
@@ -108,8 +106,7 @@ export const diskMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Partitions stored on at most one disk although two are possible, according to this node.",
     labels: [],
-    advice:
-      "Expected after a failure or restart. If it persists, check `ringcache_copies_total`: losing another disk could lose entries when the cluster stops.",
+    advice: "",
     read: ({ cluster }) => one(cluster.onOneDisk),
   },
 ];

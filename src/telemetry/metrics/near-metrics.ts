@@ -7,7 +7,7 @@ export const nearMetrics: readonly Metric[] = [
     type: "counter",
     help: "Library reads served from the near cache. Also counted as `hit` in `ringcache_namespace_reads_total`.",
     labels: [],
-    advice: "A low share of all reads means that `near.maxMemory` is too small or the values change often.",
+    advice: "",
     read: ({ near }) => one(near.hits),
   },
   {
@@ -23,7 +23,7 @@ export const nearMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Other processes whose near caches hold entries owned by this node.",
     labels: [],
-    advice: "No action is needed.",
+    advice: "",
     read: ({ near }) => one(near.readers),
   },
   {

@@ -44,7 +44,7 @@ const redisRefusals = {
 export const processMetrics = {
   [logDropped.name]: {
     help: logDropped.help,
-    advice: "The node is unaffected. Free up disk space or check the log collector.",
+    advice: "The node is unaffected.",
   },
   [internalErrors.name]: {
     help: internalErrors.help,
@@ -53,7 +53,7 @@ export const processMetrics = {
   },
   [connectionsRefused.name]: {
     help: connectionsRefused.help,
-    advice: "Raise the open file limit (`ulimit -n`), or look for clients that leak connections.",
+    advice: "",
   },
   [authFailures.name]: {
     help: authFailures.help,
@@ -68,22 +68,22 @@ export const processMetrics = {
     advice: "A node uses little more than one core. At a rate near 1, it is saturated: add nodes.",
   },
   process_cpu_user_seconds_total: { help: "User CPU time.", advice: "" },
-  process_cpu_system_seconds_total: { help: "System CPU time.", advice: "Sockets." },
+  process_cpu_system_seconds_total: { help: "System CPU time.", advice: "" },
   process_start_time_seconds: {
     help: "Process start time, in Unix seconds.",
-    advice: "Changes with a restart.",
+    advice: "",
   },
   process_resident_memory_bytes: {
     help: "Resident memory.",
     advice:
       "Reaches `--max-memory` plus 100 to 250 MB and doesn't shrink. If it nears the container limit, lower `--max-memory`.",
   },
-  process_virtual_memory_bytes: { help: "Virtual memory.", advice: "Nothing." },
+  process_virtual_memory_bytes: { help: "Virtual memory.", advice: "" },
   process_heap_bytes: { help: "Size of the process's data segment.", advice: "" },
-  process_open_fds: { help: "Open file descriptors.", advice: "Each client or peer connection uses one." },
+  process_open_fds: { help: "Open file descriptors.", advice: "" },
   process_max_fds: {
     help: "File descriptor limit.",
-    advice: "Raise it (`ulimit -n`) before it is reached.",
+    advice: "",
   },
   nodejs_eventloop_lag_seconds: { help: "Event loop lag at the time of the scrape.", advice: "" },
   nodejs_eventloop_lag_min_seconds: {
