@@ -162,9 +162,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Ties the cache to its process. On SIGTERM and SIGINT it hands its entries over before the application's own
    * listeners run, or before the process exits if there are none; `sharedCache` does that anyway. Resolves when another
    * process can be stopped safely, and reports that to PM2 and `node:cluster`. Await it before the application listens.
-   * In an outage it resolves when an attempt to join has failed, after 3 s without the coordination store, or after
-   * 10 s without a connection to running members. It waits for an unresponsive member with the only copy of a partition,
-   * up to the longer of `readyTimeoutMs` and `recoveryWaitMs`.
+   * It also resolves in an outage: see "Starting during an outage" in `docs/reference/lifecycle.md`.
    *
    * @example
    * await cache.bindToProcess({ reportReady: false });
@@ -191,8 +189,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Returns the value, or undefined if the key doesn't exist. A key is 1 to 65,536 bytes of UTF-8. All operations can
    * throw KEY_MISSING, KEY_INVALID, KEY_TOO_LONG, DEADLINE_EXCEEDED, OVERLOADED, LINK_LOST, ABORTED and CLOSED; the
-   * error's `outcome` says whether the operation may have been executed. Here and in `has` and `delete`, a number as
-   * `call` is ignored, so `keys.map(cache.get, cache)` works.
+   * error's `outcome` says whether the operation may have been executed.
    *
    * @example
    * await cache.set("a", 1);

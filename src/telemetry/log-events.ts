@@ -485,7 +485,8 @@ export const logEvents = {
   "partitions-handed-back": {
     level: "info",
     fields: { partitions: "count", nodes: "nodes that have them on disk" },
-    meaning: "This node has no disk, and is the last to stop.",
+    meaning:
+      "This node has no disk and stops last, so its partitions will resume from the disks that last held them.",
   },
   "unsaved-entries-lost": {
     level: "warn",

@@ -1,7 +1,7 @@
 /** Generates `docs/reference/adapter-api.md` from the adapters' built type declarations. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { chapterOf, declarationOf } from "./api-page.ts";
+import { chapterOf, declarationOf, onOneLine } from "./api-page.ts";
 
 /** For each entry point, the declarations that applications use, by module. `new` selects only a class's constructor. */
 export const entryPoints: Readonly<Record<string, Record<string, string[]>>> = {
@@ -32,7 +32,7 @@ export const entryPoints: Readonly<Record<string, Record<string, string[]>>> = {
 
 function sectionOf(name: string, source: string): string[] {
   if (name.startsWith("new "))
-    return [`### ${name.slice(4)}`, "", `\`${name}${/constructor(.*);/.exec(source)![1]}\``, ""];
+    return [`### ${name.slice(4)}`, "", `\`${name}${onOneLine(/constructor(.*);/.exec(source)![1]!)}\``, ""];
   const [heading, ...lines] = chapterOf(declarationOf(name, source));
   return [`#${heading}`, ...lines];
 }

@@ -28,10 +28,11 @@ function textOf(description: string): string {
     .trim();
 }
 
-function onOneLine(declaration: string): string {
+export function onOneLine(declaration: string): string {
   return declaration
     .replace(/\/\*\*(?:(?!\*\/)[\s\S])*\*\//g, "")
     .replace(/\s+/g, " ")
+    .replace("Cache<never> | Cache", "Cache") // The union only lets a typed cache pass.
     .replace(/;?$/, "")
     .trim();
 }

@@ -158,14 +158,18 @@ function describe({ cores, cpu, node, redis, nats, postgres }: typeof machine): 
   return `${cores} cores (${cpu.replaceAll("(R)", "")}), Node.js ${node},\nRedis ${redis}, NATS ${nats} and PostgreSQL ${postgres}`;
 }
 
+/** One sentence for each machine that some benchmarks ran on instead. */
+function otherMachines(): string[] {
+  const moved = Object.keys(runs).filter((name) => runs[name].machine !== undefined);
+  return [...new Set(moved.map((name) => describe(runs[name].machine)))].map((text) => {
+    const names = moved.filter((name) => describe(runs[name].machine) === text).map((name) => `\`${name}\``);
+    return `Those of ${new Intl.ListFormat("en-GB").format(names)} are from one with ${text}.`;
+  });
+}
+
 /** By the name in a page's `<!-- results: NAME -->` comment. */
 export const blocks: Labels = {
-  machine: [
-    `The figures are from an idle machine with ${describe(machine)}.`,
-    ...Object.keys(runs)
-      .filter((name) => runs[name].machine !== undefined)
-      .map((name) => `Those of the benchmark \`${name}\` are from one with ${describe(runs[name].machine)}.`),
-  ].join("\n"),
+  machine: [`The figures are from an idle machine with ${describe(machine)}.`, ...otherMachines()].join("\n"),
   headline: webGrid("Traffic", headlineRows, webColumns, (name) => ratioText(ratioOf("web", name))),
   web: [
     webGrid("ringcache / Redis", webRows, withMemory, webPair),

@@ -9,6 +9,11 @@ test("the README has at most 8 KB", () => {
   expect(Buffer.byteLength(textOf("README.md"))).toBeLessThanOrEqual(8_000);
 });
 
+test("the manual has at most 670 KB", () => {
+  const pages = files.filter((file) => file.startsWith("docs/"));
+  expect(Buffer.byteLength(pages.map(textOf).join(""))).toBeLessThanOrEqual(670_000);
+});
+
 test.each(menu.Guides!)("%s has at most 10 KB, and begins with an example", (file) => {
   expect(Buffer.byteLength(textOf(file))).toBeLessThanOrEqual(10_000);
   expect(textOf(file).replace(installBlock, "").slice(0, 400)).toContain("\n```");

@@ -141,7 +141,6 @@ const commonLogFields: Readonly<Record<string, readonly string[]>> = {
   replicas: ["replica count"],
   setting: ["the option"],
   zone: ["the zone"],
-  maxMemoryBytes: ["the limit", "the node's limit"],
 };
 
 function logRow([event, { fields, meaning }]: [string, LogEventEntry]): string {
@@ -228,6 +227,8 @@ function validValuesOf({ bound }: Option<unknown>["kind"]): string {
     .replace(/^a duration with a unit, such as .*?, from /, "a duration from ")
     .replace(/^a size with a unit, such as 512mb or 2gb, /, "a size of ")
     .replace(/^an address such as .*?free port\)/, "an address")
+    .replace(/^true or false$/, "a boolean")
+    .replace(/^(a NATS address|the HTTP address of a node),? such as .*/, "$1")
     .replace(/^the path of (?=a )|^one of |^a whole number from /, "");
 }
 
