@@ -120,7 +120,6 @@ test("docs/reference/errors.md is the table of errors", async () => {
 
 /** The page describes these fields once. An event's row repeats a field's description only if it differs. */
 const commonLogFields: Readonly<Record<string, readonly string[]>> = {
-  door: ["`http` or `redis`"],
   err: ["the error with its stack"],
   error: ["error message", "cause of the failure", "the cause", "why"],
   epoch: ["partition map epoch"],
@@ -197,8 +196,8 @@ test("docs/reference/logs.md is the table of log events", async () => {
     "`…-unanswered` event is harmless; investigate if they repeat.",
     "",
     "Unless a row says otherwise, `error` is an error's message, and `err` has its `type`, `message` and `stack`. `member` and `peer` are",
-    "node IDs, `partition` is a partition's number, `partitions` a count, and `epoch` the version of the partition map. `door` is `http` or",
-    "`redis`, and `code` an error code. `location` is the store's folder, or its URL without credentials. `address` is a client's, and",
+    "node IDs, `partition` is a partition's number, `partitions` a count, and `epoch` the version of the partition map.",
+    "`code` is an error code. `location` is the store's folder, or its URL without credentials. `address` is a client's, and",
     "`user` is empty on a node without users.",
     "",
     generatedFrom("src/telemetry/log-events.ts"),
