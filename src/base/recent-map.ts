@@ -13,8 +13,10 @@ export class RecentMap<V> {
   }
 
   set(key: string, value: V): V {
-    if (this.#newer.size >= this.#size && !this.#newer.has(key))
-      [this.#older, this.#newer] = [this.#newer, new Map()];
+    if (this.#newer.size >= this.#size && !this.#newer.has(key)) {
+      this.#older = this.#newer;
+      this.#newer = new Map();
+    }
     this.#older.delete(key);
     this.#newer.set(key, value);
     return value;

@@ -171,7 +171,8 @@ function* batchesOf(writes: readonly PlannedWrite[]): Generator<PlannedWrite[]> 
     const sizeBytes = entry.key.length + ownBytes + liveBytes;
     if (batch.length === batchKeysMax || (batch.length > 0 && batchBytes + sizeBytes > batchBytesMax)) {
       yield batch;
-      [batch, batchBytes] = [[], 0];
+      batch = [];
+      batchBytes = 0;
     }
     batch.push(write);
     batchBytes += sizeBytes;

@@ -74,7 +74,8 @@ export class Ranks {
       if (all.end - from < fragmentBytes && all.end < members.to) continue;
       const leaf = flagged(this.#type, members.bytes.subarray(from, all.end), true);
       children.push(encodeChild(this.#add(leaf), count, this.#firstScore(leaf)));
-      [from, count] = [all.end, 0];
+      from = all.end;
+      count = 0;
     }
     const childrenMax = Math.max(Math.floor(fragmentBytes / childBytes), 2);
     for (; children.length > 1; this.#head.height++) {
@@ -187,7 +188,9 @@ export class Ranks {
       const length = this.#space.patch(leaf, place, 0, new Span().of(members.bytes, from, all.end));
       this.#count(path, count);
       if (length > 2 * fragmentBytesOf(this.#head)) this.#splitLeaf(path, leaf);
-      [from, count, at] = [all.end, 0, at + count];
+      at += count;
+      from = all.end;
+      count = 0;
     }
   }
 

@@ -162,7 +162,8 @@ function* batchesOf<V>(all: readonly Unsaved<V>[]): Generator<Unsaved<V>[]> {
     sizeBytes += entry.found.plainBytes || entry.found.value.length;
     if (i + 1 < all.length && i + 1 - from < batchEntriesMax && sizeBytes < batchBytesMax) continue;
     yield all.slice(from, i + 1);
-    [from, sizeBytes] = [i + 1, 0];
+    from = i + 1;
+    sizeBytes = 0;
   }
 }
 

@@ -46,7 +46,10 @@ export class EarlyCalls {
   /** Counts a call and returns its estimated position in the window, or undefined if the owner must decide. */
   take(allowance: number, nowMs: number): number | undefined {
     if (this.held >= Math.min(allowance, earlyCallsMax) || this.#hasClockGoneBack(nowMs)) return undefined;
-    if (nowMs >= this.resetAt) [this.#startMs, this.#count] = [nowMs, 0];
+    if (nowMs >= this.resetAt) {
+      this.#startMs = nowMs;
+      this.#count = 0;
+    }
     // Most subjects have one or two calls, and `push` would allocate room for many.
     this.#times = this.#times.concat(nowMs);
     return ++this.#count;

@@ -81,7 +81,8 @@ export class SplitCollection {
     for (const { bytes, from, end } of this.#members()) {
       if (batch.length === batchMembersMax || (batch.length > 0 && sizeBytes + end - from > batchBytesMax)) {
         yield { part: this.#entry(batch, Flag.fragment), isLast: false };
-        [batch, sizeBytes] = [[], 0];
+        batch = [];
+        sizeBytes = 0;
       }
       batch.push(bytes.subarray(from, end));
       sizeBytes += end - from;

@@ -83,7 +83,10 @@ export class Salvage {
 
 export function describeSalvage(all: ReadonlyMap<number, Salvage>): string {
   let [applied, unusable] = [0, 0];
-  for (const one of all.values()) [applied, unusable] = [applied + one.applied, unusable + one.unusable];
+  for (const one of all.values()) {
+    applied += one.applied;
+    unusable += one.unusable;
+  }
   const lost =
     unusable === 0
       ? ""

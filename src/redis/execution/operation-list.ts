@@ -30,7 +30,10 @@ export function joined(lists: readonly OperationList[]): OperationList {
   // Remember the position, because access is nearly always sequential.
   let [list, first] = [0, 0];
   const at = (i: number): Operation | undefined => {
-    if (i < first) [list, first] = [0, 0];
+    if (i < first) {
+      list = 0;
+      first = 0;
+    }
     while (list < lists.length && i >= first + lists[list]!.length) first += lists[list++]!.length;
     return lists[list]?.at(i - first);
   };

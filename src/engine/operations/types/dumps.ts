@@ -93,7 +93,8 @@ export function orderCheck(type: number): (member: PackedCursor, name: Span) => 
   return ({ score }, name) => {
     const isAfter =
       score > before || (score === before && (last === undefined || compareNames(last, name) < 0));
-    [before, last] = [score, name];
+    before = score;
+    last = name;
     return isAfter;
   };
 }

@@ -201,7 +201,8 @@ export class Large {
       partBytes += members.length;
       if (partBytes < sizeBytes && number < this.head.fragments - 1) continue;
       if (partBytes > 0) yield Buffer.concat(part);
-      [part, partBytes] = [[], 0];
+      part = [];
+      partBytes = 0;
     }
   }
 

@@ -131,7 +131,8 @@ class List {
     for (const [first, end] of ranges) {
       edit.replace(placeOf(all, first - rank), placeOf(all, end - first));
       for (const value of coming) edit.putText(value);
-      [rank, coming] = [end, []];
+      rank = end;
+      coming = [];
     }
     return change(this.#space, this.#key, Type.list, this.#found, edit);
   }

@@ -69,7 +69,8 @@ export const stage: Execute = (space, { keys, flags: type, numbers, values }) =>
   const { hits, misses } = space;
   const result = adders[type]!(space, additionOf(staging.buffer, type, page));
   // Internal lookups must not count as hits or misses.
-  [space.hits, space.misses] = [hits, misses];
+  space.hits = hits;
+  space.misses = misses;
   return isFailure(result) ? result : ok;
 };
 

@@ -83,7 +83,8 @@ export class RemoteCredentials implements CredentialSource {
 
   #revoke(): void {
     const revocation = this.#revocation;
-    [this.#revocation, this.#latest] = [new AbortController(), undefined];
+    this.#revocation = new AbortController();
+    this.#latest = undefined;
     revocation.abort();
   }
 }

@@ -112,7 +112,8 @@ export function* chunksOf(values: readonly Span[], step: 1 | 2): Generator<reado
     const memberBytes = values[i]!.length + (step === 2 ? values[i + 1]!.length : 0);
     if (i > from && (i - from === pageMembers * step || sizeBytes + memberBytes > pageBytes)) {
       yield values.slice(from, i);
-      [from, sizeBytes] = [i, 0];
+      from = i;
+      sizeBytes = 0;
     }
     sizeBytes += memberBytes;
   }

@@ -29,7 +29,8 @@ export function* pagesOf(type: number, members: Span): Generator<Span> {
   for (; all.next(); count++) {
     if (count === 0 || (count < pageMembers && all.end - from <= pageBytes)) continue;
     yield new Span().of(members.bytes, from, all.from);
-    [from, count] = [all.from, 0];
+    from = all.from;
+    count = 0;
   }
   if (count > 0) yield new Span().of(members.bytes, from, members.to);
 }
