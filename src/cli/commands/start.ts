@@ -19,7 +19,7 @@ import type { Values } from "../args/options.ts";
 import { openTls, schemeOf } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
 import { dataOf } from "../node/data.ts";
-import { fixHeapGrowth, limitGarbage } from "../node/heap.ts";
+import { fixHeapGrowth, limitGarbage, retainTickObject } from "../node/heap.ts";
 import { type ImportModule, loadHooks } from "../node/hooks-module.ts";
 import { exitOnInternalError, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading, showLoading } from "../node/loading.ts";
@@ -72,6 +72,7 @@ export async function start(
   started: () => void,
   variation: Variation = {},
 ): Promise<number> {
+  retainTickObject();
   const sink = new LogSink(1, runtime);
   const { "log-level": level, "log-format": format } = values;
   const root = await createLog({ level, format, sink });
