@@ -2,6 +2,7 @@
  * Time and randomness. Everything else in `src/` gets them from here, so that the production classes run
  * unchanged on the virtual clock of the simulator. No other file touches `Date`, timers or `Math.random`.
  */
+import { executionAsyncResource } from "node:async_hooks";
 import { randomBytes } from "node:crypto";
 // Imported because the global `performance` is looked up again on every access.
 import { PerformanceObserver, performance } from "node:perf_hooks";
@@ -175,6 +176,16 @@ export function untilCheck(runtime: Runtime, leftMs: number): number {
 /** Calls `fn` soon after garbage collections of any kind, for the rest of the process's life. */
 export function afterCollections(fn: () => void): void {
   new PerformanceObserver(fn).observe({ entryTypes: ["gc"] });
+}
+
+const retained: object[] = [];
+
+/**
+ * Streams call `process.nextTick` for every read and write, and each call allocates an object. If full collections find
+ * none of these alive, V8 discards their hidden class, and the call is six times slower for the rest of the process's life.
+ */
+export function retainTickObject(): void {
+  process.nextTick(() => retained.push(executionAsyncResource()));
 }
 
 /** Resolves after `delayMs` on the runtime's clock. */

@@ -1,4 +1,4 @@
-import type { Runtime } from "../../base/runtime.ts";
+import { type Runtime, retainTickObject } from "../../base/runtime.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { dashboardPages } from "../../dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
@@ -19,7 +19,7 @@ import type { Values } from "../args/options.ts";
 import { openTls, schemeOf } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
 import { dataOf } from "../node/data.ts";
-import { fixHeapGrowth, limitGarbage, retainTickObject } from "../node/heap.ts";
+import { fixHeapGrowth, limitGarbage } from "../node/heap.ts";
 import { type ImportModule, loadHooks } from "../node/hooks-module.ts";
 import { exitOnInternalError, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading, showLoading } from "../node/loading.ts";

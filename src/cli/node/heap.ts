@@ -1,6 +1,5 @@
 /** How a server tunes V8's garbage collector. The library leaves its host's settings alone. */
 
-import { executionAsyncResource } from "node:async_hooks";
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { residentBytes } from "../../base/machine.ts";
@@ -55,16 +54,6 @@ function fullCollection(): () => void {
  */
 export function fixHeapGrowth(): void {
   if (maySet(/--heap.growing.percent/)) setFlagsFromString("--heap-growing-percent=200");
-}
-
-const retained: object[] = [];
-
-/**
- * Streams call `process.nextTick` for every read and write, and each call allocates an object. If full collections find
- * none of these alive, V8 discards their hidden class, and the call is six times slower for the rest of the process's life.
- */
-export function retainTickObject(): void {
-  process.nextTick(() => retained.push(executionAsyncResource()));
 }
 
 /** Keeps garbage within the container size that `docs/operations/sizing.md` gives, for the rest of the process's life. */
