@@ -24,10 +24,11 @@ describe.each(["postgres-13", "pgvector"])("on the server %s", (program) => {
 
   test("a write to a table in except is checked, and the ledger has that table", async () => {
     const shop = await empty();
-    const app = await attach(shop, { tables: "auto", except: ["categories"] });
+    await shop.sql("CREATE TABLE sessions AS SELECT 0 AS n");
+    const app = await attach(shop, { tables: "auto", except: ["sessions"] });
     const conclude = vi.spyOn(LogChecks.prototype, "conclude");
     onTestFinished(() => conclude.mockRestore());
-    const write = () => app.rows("UPDATE categories SET name = 'mate'");
+    const write = () => app.rows("UPDATE sessions SET n = n + 1");
     const answer = () =>
       app
         .cached(bySeven)
@@ -37,7 +38,7 @@ describe.each(["postgres-13", "pgvector"])("on the server %s", (program) => {
     await shop.sql("UPDATE products SET price = 11");
     expect(await write().then(() => app.rows(bySeven))).toEqual([{ price: 11 }]);
     await app.review();
-    expect(await ledgerOf(shop)).toMatchObject([{ except: [{ relation: "categories" }] }]);
+    expect(await ledgerOf(shop)).toMatchObject([{ except: [{ relation: "sessions" }] }]);
   });
 
   test("a result survives irrelevant updates and reinserted rows", async () => {
