@@ -13,9 +13,12 @@ import { isDeepStrictEqual } from "node:util";
 import { programPath } from "../scripts/programs.mjs";
 import { fail, root } from "../scripts/setup.mjs";
 
+/** These get one round, and no delayed links. */
+const briefWebRows = "exact|users|tuned|8 workers";
+
 /** @type {Record<string, string[]>} The arguments of each benchmark. */
 const published = {
-  web: ["--rounds", "3", "--delay", "--only", "4 workers|visits|exact|users", "--brief", "exact|users"],
+  web: ["--rounds", "3", "--delay", "--only", `4 workers|visits|${briefWebRows}`, "--brief", briefWebRows],
   fleet: ["--rounds", "3", "--seconds", "3", "--only", "^sharedCache, (3|8) .*(writes|flight)|kill"],
   applications: ["--rounds", "5", "--seconds", "4"],
   "query-cache": ["--rounds", "3"],

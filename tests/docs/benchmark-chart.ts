@@ -39,9 +39,9 @@ export function chart(): string {
   const height = topOf(groups.length) - 16;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="14" fill="#1f2328">`,
-    "<title>Web requests with ringcache, relative to Redis</title>",
+    "<title>Web requests with ringcache, relative to Redis or bentocache</title>",
     '<rect width="100%" height="100%" rx="8" fill="#f6f8fa"/>',
-    text(axisX - 8, 26, "Redis is better", 'text-anchor="end" fill="#bc4c00"'),
+    text(axisX - 8, 26, "The baseline is better", 'text-anchor="end" fill="#bc4c00"'),
     text(axisX + 8, 26, "ringcache is better", 'fill="#0969da"'),
     ...groups.flatMap(({ title, bars }, i) => [
       text(16, topOf(i), title, 'font-weight="bold"'),

@@ -49,6 +49,8 @@ const headlineRows: Labels = {
   "100 active users, delayed links": "4 workers: delayed",
   "Visits of ten requests": "visits:",
   "Visits of ten requests, delayed links": "visits: delayed",
+  "100 users, against bentocache": "tuned baseline:",
+  "100 users, eight workers": "8 workers:",
 };
 
 export const webRows: Labels = {
@@ -172,7 +174,7 @@ export const blocks: Labels = {
   machine: [`The figures are from an idle machine with ${describe(machine)}.`, ...otherMachines()].join("\n"),
   headline: webGrid("Traffic", headlineRows, webColumns, (name) => ratioText(ratioOf("web", name))),
   web: [
-    webGrid("ringcache / Redis", webRows, withMemory, webPair),
+    webGrid("ringcache / baseline", webRows, withMemory, webPair),
     [
       `Under the load of 100 users, a one-byte echo takes ${webPair("4 workers: loopback echo p50")} at p50 on loopback.`,
       `With the delay, it takes ${webPair("4 workers: delayed echo p50")} at p50, and ${webPair("4 workers: delayed echo p99")} at p99.`,
