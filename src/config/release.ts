@@ -77,7 +77,7 @@ export interface About {
   readonly outsider?: { readonly sinceMs: number; readonly foundedAtMs?: number } | undefined;
 }
 
-export const thisRelease: About = { release: "0.9.0", protocols: [2, 4], level: 9 };
+export const thisRelease: About = { release: "0.10.0", protocols: [2, 4], level: 9 };
 
 /** Assumed for releases before 0.2.0, which advertise no metadata. */
 export const firstReleases: About = { release: "0.1.0", protocols: [2, 2], level: 1 };

@@ -17,7 +17,11 @@ export const releases = [
   { version: "0.6.0", level: 6, commit: "4a000d75" },
   { version: "0.7.0", level: 7, commit: "cfa4e1a4" },
   { version: "0.8.0", level: 8, commit: "9beead67" },
+  { version: "0.9.0", level: 9, commit: "d621e8ac" },
 ] as const;
+
+/** The only release that can share a live cluster with this tree. */
+export const lastRelease = releases.at(-1)!;
 
 /** Builds the commit unless it is cached, and returns its folder. Throws if this clone doesn't have the commit. */
 export function folderOf(commit: string): string {
