@@ -23,7 +23,6 @@ import { Partitions } from "./partition/partitions.ts";
 import { CacheHost } from "./partition-host/cache-host.ts";
 import { LeaseGrantor } from "./replica-reads/lease-grantor.ts";
 import { ReplicaReader } from "./replica-reads/replica-reader.ts";
-import { serveLegacyBatches } from "./routing/legacy-batches.ts";
 import { serveOperations } from "./routing/responders.ts";
 import { Router } from "./routing/router.ts";
 import { OperationTraces } from "./routing/traces.ts";
@@ -62,7 +61,6 @@ export function createParts(
   const replicas = new ReplicaReader({ ...context, replicas: host.replicas, near, isThrifty: isThread });
   const router = new Router({ ...context, counters, traces, buffersBytes, replicas, windows: host.windows });
   serveOperations(router);
-  serveLegacyBatches(router);
   new LeaseGrantor(ring, runtime, partitions);
   const maps = new RecentMaps(ring);
   const certificates = certificateWatchOf(options);

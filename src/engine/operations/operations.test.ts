@@ -15,7 +15,7 @@ import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../keyspace/o
 import { decodeResult, type Result } from "../keyspace/result.ts";
 import { decodeOperations, operationsSizeBytes, putOperations } from "./codec.ts";
 import { mayAdd, mayChange } from "./execute.ts";
-import { newestRedisFeature, operationTable } from "./table.ts";
+import { operationTable } from "./table.ts";
 import { addDecimals } from "./types/decimal.ts";
 import { ExpireFlag } from "./types/keys.ts";
 import { SetFlag } from "./types/strings.ts";
@@ -297,10 +297,6 @@ test("an atomic batch with an operation from a later release is rejected entirel
   const batch = encoded([setOf(bytes("k"), bytes("v")), ofKey(Code.delete, bytes("k"))]);
   batch[batch.lastIndexOf(Code.delete)] = 200;
   expect(() => decodeOperations(batch)).toThrow(expect.objectContaining({ code: "METHOD_UNKNOWN" }));
-});
-
-test("operations that only the library uses don't stop the Redis server from batching beside 0.5.0", () => {
-  expect(newestRedisFeature).toBeLessThanOrEqual(5);
 });
 
 test.each([0, 3])("a find keeps the flags %i in a message of its own, as when it is relayed", (flags) => {

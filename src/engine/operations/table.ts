@@ -1,5 +1,4 @@
 /** The definitions of all operations. Their arguments are declared in `engine/arguments/fields.ts`. */
-import { Feature } from "../../config/features.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import { Code, layouts } from "../keyspace/operation.ts";
 import * as backed from "./backed.ts";
@@ -50,8 +49,6 @@ export interface Row {
   readonly kind: Kind;
   readonly cost: cost.Cost;
   readonly execute: strings.Execute;
-  /** What it needs in an atomic batch; absent if every release supports it. */
-  readonly feature?: Feature;
 }
 
 type Definition = Omit<Row, "name" | "form">;
@@ -70,24 +67,14 @@ function ofCollection(
   execute: strings.Execute,
   of: cost.Cost = may === "read" ? cost.ofMembers : cost.ofMemberChange,
 ): Definition {
-  return { ...row(may, execute, of), feature: Feature.collections };
+  return row(may, execute, of);
 }
-
-function rowNeeding(feature: Feature): typeof row {
-  return (...args) => ({ ...row(...args), feature });
-}
-
-const ofTurn = rowNeeding(Feature.turns);
-const ofBacked = rowNeeding(Feature.backedCaches);
-const ofBitmap = rowNeeding(Feature.bitmaps);
-const ofHyperLogLog = rowNeeding(Feature.hyperLogLogs);
-const ofFieldAccess = rowNeeding(Feature.hashFieldAccess);
 
 /**
  * An operation that does nothing itself. It comes first in an atomic batch, and the partition or the batch
  * executor acts on it.
  */
-const marker: Definition = { ...row("read", () => 1), feature: Feature.transactions };
+const marker = row("read", () => 1);
 
 const rows: Readonly<Record<keyof typeof Code, Definition>> = {
   get: row("read", strings.get, cost.ofValue, Kind.get),
@@ -99,85 +86,78 @@ const rows: Readonly<Record<keyof typeof Code, Definition>> = {
   getRange: row("read", strings.getRange, cost.ofGetRange),
   setRange: row("add", strings.setRange, cost.ofSetRange),
   add: row("add", strings.add, cost.ofKeys),
-  countCalls: { ...row("add", countCalls, cost.ofCount), feature: Feature.countCalls },
+  countCalls: row("add", countCalls, cost.ofCount),
   addFloat: row("add", strings.addFloat, cost.ofAddFloat),
   delete: row("free", keys.remove, cost.ofKeys, Kind.delete),
   exists: row("read", keys.exists, cost.small, Kind.has),
   expire: row("free", keys.expire, cost.ofExpire),
   expiry: row("read", keys.expiry),
   rename: row("add", keys.rename, cost.ofRename),
-  move: { ...row("add", keys.move, cost.ofRename), feature: Feature.databases },
+  move: row("add", keys.move, cost.ofRename),
   copy: row("add", keys.copy, cost.ofCopy),
   setAll: row("add", keys.setAll, cost.ofSetAll),
   version: row("read", keys.version, cost.ofKeys),
   guard: row("read", keys.guard),
   inspect: row("read", keys.inspect),
-  describe: { ...row("read", describe, cost.ofDescription), feature: Feature.describe },
+  describe: row("read", describe, cost.ofDescription),
   scan: row("read", keys.scan, cost.ofFound),
   flush: row("free", keys.flush, cost.ofFound),
   randomKey: row("read", randomKey, cost.ofFound),
   size: row("read", keys.size),
   script: row("add", script, cost.ofScript),
   limit: row("read", () => null),
-  // Outside a batch, these two have their own, older wire formats.
-  compareAndSet: {
-    ...row("add", strings.compareAndSet, cost.ofCompareAndSet, Kind.compareAndSet),
-    feature: Feature.batchedVersions,
-  },
-  entry: { ...row("read", strings.entry, cost.ofValue, Kind.get), feature: Feature.batchedVersions },
-  setEach: { ...row("add", keys.setEach, cost.ofSetEach), feature: Feature.setEach },
-  put: { ...row("add", entries.put, cost.ofPut, Kind.set), feature: Feature.entryMetadata },
-  find: { ...row("read", entries.find, cost.ofFind, Kind.get), feature: Feature.entryMetadata },
-  invalidate: { ...row("free", invalidate), feature: Feature.invalidation },
-  invalidateTags: { ...row("free", invalidateTags), feature: Feature.invalidateTags },
-  inPartitions: { ...row("read", () => 1), feature: Feature.ownerInvalidations },
-  openWindow: { ...row("read", openWindow), feature: Feature.removalWindows },
-  closeWindow: { ...row("read", closeWindow), feature: Feature.removalWindows },
-  load: { ...row("read", loads.load, cost.ofFind, Kind.get), feature: Feature.singleFlightLoads },
-  abandon: { ...row("read", loads.abandon), feature: Feature.singleFlightLoads },
-  takeTurn: ofTurn("read", turns.takeTurn, cost.ofFind, Kind.get),
-  putInTurn: ofTurn("add", turns.putInTurn, cost.ofPut, Kind.set),
-  endTurn: ofTurn("read", turns.endTurn),
-  putUnsaved: ofBacked("add", backed.putUnsaved, cost.ofPut, Kind.set),
-  addUnsaved: ofBacked("add", backed.addUnsaved, cost.ofKeys),
-  claimUnsaved: ofBacked("read", backed.claimUnsaved, cost.ofFound),
-  markSaved: ofBacked("free", backed.markSaved, cost.ofFind),
-  markFailed: ofBacked("read", backed.markFailed),
-  forgetSaved: ofBacked("free", backed.forgetSaved, cost.ofKeys, Kind.delete),
-  outdate: { ...row("free", entries.outdate, cost.ofKeys), feature: Feature.entryMetadata },
-  nearFind: { ...row("read", entries.nearFind, cost.ofFind, Kind.get), feature: Feature.nearCache },
+  compareAndSet: row("add", strings.compareAndSet, cost.ofCompareAndSet, Kind.compareAndSet),
+  entry: row("read", strings.entry, cost.ofValue, Kind.get),
+  setEach: row("add", keys.setEach, cost.ofSetEach),
+  put: row("add", entries.put, cost.ofPut, Kind.set),
+  find: row("read", entries.find, cost.ofFind, Kind.get),
+  invalidate: row("free", invalidate),
+  invalidateTags: row("free", invalidateTags),
+  inPartitions: row("read", () => 1),
+  openWindow: row("read", openWindow),
+  closeWindow: row("read", closeWindow),
+  load: row("read", loads.load, cost.ofFind, Kind.get),
+  abandon: row("read", loads.abandon),
+  takeTurn: row("read", turns.takeTurn, cost.ofFind, Kind.get),
+  putInTurn: row("add", turns.putInTurn, cost.ofPut, Kind.set),
+  endTurn: row("read", turns.endTurn),
+  putUnsaved: row("add", backed.putUnsaved, cost.ofPut, Kind.set),
+  addUnsaved: row("add", backed.addUnsaved, cost.ofKeys),
+  claimUnsaved: row("read", backed.claimUnsaved, cost.ofFound),
+  markSaved: row("free", backed.markSaved, cost.ofFind),
+  markFailed: row("read", backed.markFailed),
+  forgetSaved: row("free", backed.forgetSaved, cost.ofKeys, Kind.delete),
+  outdate: row("free", entries.outdate, cost.ofKeys),
+  nearFind: row("read", entries.nearFind, cost.ofFind, Kind.get),
   dump: ofCollection("read", dumps.dump),
-  restore: { ...row("add", dumps.restore, cost.ofRestore), feature: Feature.collections },
+  restore: row("add", dumps.restore, cost.ofRestore),
   members: ofCollection("read", collections.members),
-  countMembers: { ...row("read", collections.countMembers), feature: Feature.collections },
+  countMembers: row("read", collections.countMembers),
   hasMembers: ofCollection("read", collections.hasMembers),
   removeMembers: ofCollection("free", collections.removeMembers),
-  randomMembers: {
-    ...row("read", randomMembers, cost.ofRandomMembers),
-    feature: Feature.collections,
-  },
-  scanMembers: { ...row("read", scans.scanMembers, cost.ofMemberPage), feature: Feature.collections },
-  encoding: { ...row("read", scans.encoding), feature: Feature.collections },
+  randomMembers: row("read", randomMembers, cost.ofRandomMembers),
+  scanMembers: row("read", scans.scanMembers, cost.ofMemberPage),
+  encoding: row("read", scans.encoding),
   hashSet: ofCollection("add", hashes.hashSet),
   hashGet: ofCollection("read", hashes.hashGet),
   hashGetEach: ofCollection("read", hashes.hashGetEach),
   hashLength: ofCollection("read", hashes.hashLength),
   hashAdd: ofCollection("add", hashes.hashAdd),
   hashAddFloat: ofCollection("add", hashes.hashAddFloat),
-  hashExpire: { ...row("add", expiries.hashExpire, cost.ofFieldExpiry), feature: Feature.collections },
+  hashExpire: row("add", expiries.hashExpire, cost.ofFieldExpiry),
   hashExpiry: ofCollection("read", expiries.hashExpiry),
-  hashGetDelete: ofFieldAccess("free", fieldAccess.hashGetDelete, cost.ofFieldsTaken),
-  hashGetExpire: ofFieldAccess("add", fieldAccess.hashGetExpire, cost.ofFieldsRetimed),
-  hashSetExpire: ofFieldAccess("add", fieldAccess.hashSetExpire, cost.ofFieldsSet),
-  getBitFields: ofBitmap("read", getBitFields, cost.ofBitFieldsRead),
-  setBitFields: ofBitmap("add", setBitFields, cost.ofBitFieldsWritten),
-  countBits: ofBitmap("read", countBits, cost.ofBitScan),
-  findBit: ofBitmap("read", findBit, cost.ofBitScan),
-  combineBits: ofBitmap("add", combineBits, cost.ofBitLogic),
-  sketchAdd: ofHyperLogLog("add", sketches.sketchAdd, cost.ofSketchChange),
-  sketchCount: ofHyperLogLog("free", sketches.sketchCount, cost.ofSketchCount),
-  sketchUnion: ofHyperLogLog("read", sketches.sketchUnion, cost.ofSketchUnion),
-  sketchMerge: ofHyperLogLog("add", sketches.sketchMerge, cost.ofSketchMerge),
+  hashGetDelete: row("free", fieldAccess.hashGetDelete, cost.ofFieldsTaken),
+  hashGetExpire: row("add", fieldAccess.hashGetExpire, cost.ofFieldsRetimed),
+  hashSetExpire: row("add", fieldAccess.hashSetExpire, cost.ofFieldsSet),
+  getBitFields: row("read", getBitFields, cost.ofBitFieldsRead),
+  setBitFields: row("add", setBitFields, cost.ofBitFieldsWritten),
+  countBits: row("read", countBits, cost.ofBitScan),
+  findBit: row("read", findBit, cost.ofBitScan),
+  combineBits: row("add", combineBits, cost.ofBitLogic),
+  sketchAdd: row("add", sketches.sketchAdd, cost.ofSketchChange),
+  sketchCount: row("free", sketches.sketchCount, cost.ofSketchCount),
+  sketchUnion: row("read", sketches.sketchUnion, cost.ofSketchUnion),
+  sketchMerge: row("add", sketches.sketchMerge, cost.ofSketchMerge),
   setAdd: ofCollection("add", sets.setAdd),
   setPop: ofCollection("free", sets.setPop),
   setMove: ofCollection("add", sets.setMove),
@@ -199,18 +179,18 @@ const rows: Readonly<Record<keyof typeof Code, Definition>> = {
   listRemove: ofCollection("free", lists.listRemove, cost.ofListCut),
   listFind: ofCollection("read", lists.listFind, cost.ofListFind),
   listMove: ofCollection("add", lists.listMove, cost.ofListTake),
-  evaluate: { ...row("add", evaluate, cost.ofScript), feature: Feature.transactions },
-  evaluateWithoutAdding: { ...row("free", evaluate, cost.ofScript), feature: Feature.transactions },
-  label: { ...row("read", label), feature: Feature.transactions },
-  logRestore: { ...row("add", logRestore, cost.ofGiven), feature: Feature.restoreLog },
-  stage: { ...row("add", staging.stage, cost.ofGiven), feature: Feature.staging },
-  swap: { ...row("add", staging.swap, cost.ofExpire), feature: Feature.staging },
+  evaluate: row("add", evaluate, cost.ofScript),
+  evaluateWithoutAdding: row("free", evaluate, cost.ofScript),
+  label: row("read", label),
+  logRestore: row("add", logRestore, cost.ofGiven),
+  stage: row("add", staging.stage, cost.ofGiven),
+  swap: row("add", staging.swap, cost.ofExpire),
   lock: marker,
   unlock: marker,
   token: marker,
   atomic: marker,
-  rollback: { ...row("free", keys.rollback), feature: Feature.transactions },
-  watch: { ...row("read", keys.watch, cost.ofKeys), feature: Feature.transactions },
+  rollback: row("free", keys.rollback),
+  watch: row("read", keys.watch, cost.ofKeys),
 };
 
 /** Indexed by code. A missing code belongs to a later release, and is rejected during decoding. */
@@ -221,27 +201,3 @@ export const operationTable: readonly (Row | undefined)[] = Object.entries(Code)
   },
   [undefined],
 );
-
-/** No Redis command depends on these, so the Redis server batches requests without waiting for their feature level. */
-const libraryCodes: readonly number[] = [
-  Code.countCalls,
-  Code.invalidateTags,
-  Code.inPartitions,
-  Code.openWindow,
-  Code.closeWindow,
-  Code.takeTurn,
-  Code.putInTurn,
-  Code.endTurn,
-  Code.putUnsaved,
-  Code.addUnsaved,
-  Code.claimUnsaved,
-  Code.markSaved,
-  Code.markFailed,
-  Code.forgetSaved,
-];
-
-/** A cluster with this feature has the operations of all Redis commands. */
-export const newestRedisFeature = operationTable.reduce(
-  (max, row, code) => (libraryCodes.includes(code) ? max : Math.max(max, row?.feature ?? 0)),
-  0,
-) as Feature;

@@ -28,12 +28,6 @@ import { unknownRequest } from "../../peers/framing/frames.ts";
 import { copyBytes, Key, Span, spanOf } from "../../storage/span.ts";
 import { AnswerCode, type SentRequest } from "./wire.ts";
 
-/**
- * Frames require this link protocol on both nodes. With `Feature.frames`, replicas accept writes that only record
- * a result.
- */
-export const frameProtocol = 4;
-
 export const frameHeaderBytes = 12;
 export const frameBytesMax: number = 64 * 1024;
 /** A larger request gains nothing from sharing a message. */

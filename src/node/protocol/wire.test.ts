@@ -21,7 +21,6 @@ import {
   encodeRefusal,
   encodeRequest,
   epochOfRefusal,
-  levelOf,
   requestSizeBytes,
   resultOf,
   writeAnswerOf,
@@ -204,15 +203,6 @@ test("a not-owner reply survives encoding and decoding", () => {
       expect([frame[0], epochOfRefusal(frame)]).toEqual([AnswerCode.notOwner, epoch]);
     }),
   );
-});
-
-test("operations and scripts that create collections require the feature level of collections", () => {
-  const script = (sha: string): Request =>
-    byPosition(Code.script, [Buffer.from("k")], { values: [Buffer.from(sha), Buffer.from("1")] });
-  // Scripts of redis-semaphore 5: releasing a mutex, and acquiring a semaphore.
-  expect(levelOf(script("7157921a7cc7cfba979acf6d63f073151df17d12"))).toBe(1);
-  expect(levelOf(script("43ebdb49120d170e08af560cb4e46e36f8585936"))).toBe(2);
-  expect(levelOf(byPosition(Code.hashAdd, [Buffer.from("k")]))).toBe(2);
 });
 
 test("the deduplication record of a read keeps its value", () => {

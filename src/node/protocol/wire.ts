@@ -2,8 +2,6 @@
 
 import { ownsItsMemory } from "../../base/free-buffer.ts";
 import { transitBuffer } from "../../base/transit-buffer.ts";
-import { Feature } from "../../config/features.ts";
-import { firstReleases } from "../../config/release.ts";
 import { At } from "../../engine/arguments/fields.ts";
 import {
   atomicBatchCode,
@@ -24,10 +22,7 @@ import {
 } from "../../engine/keyspace/result.ts";
 import { decodeOperations, operationsSizeBytes, putOperations } from "../../engine/operations/codec.ts";
 import { partsOf } from "../../engine/operations/execute.ts";
-import { makesCollections } from "../../engine/operations/scripts/scripts.ts";
-import { operationTable } from "../../engine/operations/table.ts";
 import { unknownRequest } from "../../peers/framing/frames.ts";
-import { Invalidation } from "../../storage/invalidations.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 
 /** Messages up to this size are encoded into one reused buffer. */
@@ -56,11 +51,8 @@ function formOf(request: Request): Form {
     case Code.get:
     case Code.entry:
       return Form.get;
-    case Code.set: {
-      // With the short form, the first releases would store an entry whose expiry time has already passed.
-      const namesTime = (request.numbers[At.set.expiry] ?? 0) > 0;
-      return request.flags === 0 && !namesTime ? Form.set : Form.atomicBatch;
-    }
+    case Code.set:
+      return request.flags === 0 ? Form.set : Form.atomicBatch;
     case Code.delete:
       return Form.delete;
     case Code.exists:
@@ -191,19 +183,6 @@ function headerNumberOf({ code, numbers }: Operation): number {
   return code === Code.delete ? (numbers[At.delete.deadlineMs] ?? 0) : 0;
 }
 
-/** The feature level from which all members understand the request. */
-export function levelOf(request: Request): number {
-  let level = firstReleases.level;
-  if (formOf(request) !== Form.atomicBatch) return level;
-  for (const { code, values, flags } of partsOf(request)) {
-    if (code === Code.invalidate && flags === Invalidation.clearCached)
-      level = Math.max(level, Feature.clearCached);
-    const isOfCollections = code === Code.script && makesCollections(values[At.script.sha]!.latin1);
-    level = Math.max(level, isOfCollections ? Feature.collections : (operationTable[code]?.feature ?? 0));
-  }
-  return level;
-}
-
 /**
  * Keys and values are views of `frame`. Only authenticated peers send requests, but inconsistent lengths
  * still throw. Throws METHOD_UNKNOWN for a request of a later release.
@@ -320,7 +299,7 @@ export const AnswerCode = {
    * message of its own.
    */
   alone: 14,
-  /** Not executed, because the share of entries that are exempt from eviction is full. Needs `Feature.exemptEntries`. */
+  /** Not executed, because the share of entries that are exempt from eviction is full. */
   exemptFull: 15,
 } as const;
 

@@ -3,7 +3,6 @@
  * own only if that must keep its place among other operations, or if the owner's operation didn't reach it.
  */
 import { RingcacheError } from "../../base/errors.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { type AtomicBatch, atomicBatchOf } from "../../engine/keyspace/operation.ts";
 import type { AwaitedReplica } from "../protocol/answers.ts";
 import type { Answer } from "./client-answer.ts";
@@ -40,11 +39,10 @@ export class AllPartitions implements InvalidationCall {
     const router = this.#router;
     const { invalidations, ring, unanswered } = router;
     const maySend = !unanswered.isFull && !invalidations.isFull && this.deadlineMs > 0;
-    const isPerOwner = maySend && supports(ring.featureLevel, Feature.ownerInvalidations);
     const byOwner = new Map<Lane, number[]>();
     const others: number[] = [];
     for (let partition = 0; partition < ring.config.partitions; partition++) {
-      const lane = isPerOwner && !router.hasQueued(partition) ? router.laneFor(partition) : undefined;
+      const lane = maySend && !router.hasQueued(partition) ? router.laneFor(partition) : undefined;
       if (lane === undefined) others.push(partition);
       else if (byOwner.get(lane)?.push(partition) === undefined) byOwner.set(lane, [partition]);
     }

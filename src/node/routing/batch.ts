@@ -55,7 +55,7 @@ class Current implements Operation {
 
 const noValues: readonly Span[] = [];
 const noNumbers: readonly number[] = [];
-/** Only the delete of a `Removal` has a number, which older releases don't accept. */
+/** Only the delete of a `Removal` has a number: its deadline. */
 const takesNumber = operationTable.map(
   (definition, code) => code !== Code.delete && /[ni]/.test(definition?.form ?? ""),
 );

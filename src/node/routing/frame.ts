@@ -150,7 +150,7 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
     const { ring, runtime, unanswered } = this.#context;
     if (operation.isWrite) operation.deduplicate();
     const { request: given, partition, sequence, trace, origin } = operation;
-    // For a plain read, an older owner would keep only whether the key exists in its deduplication record.
+    // The short form doesn't distinguish these two reads, so its deduplication record might not suit a retry in a frame.
     const isWrapped = sequence > 0 && (given.code === Code.get || given.code === Code.entry);
     const request = isWrapped ? atomicBatchOf([given], partition) : given;
     const { epoch } = ring.map;

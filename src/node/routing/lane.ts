@@ -2,13 +2,11 @@
  * Sends this node's requests to one owner: those of a tick in one frame, whichever API they came from. A message costs as
  * much as dozens of the operations in it.
  *
- * A request travels alone if it is large or the owner asked for that, if the owner's release knows no frames, or if it has
- * to be relayed.
+ * A request travels alone if it is large or the owner asked for that, or if it has to be relayed.
  */
 
-import { Feature, supports } from "../../config/features.ts";
-import { aboutOf, type Member } from "../../ring/partition-map/partition-map.ts";
-import { frameProtocol, recordBytesMax } from "../protocol/frame-wire.ts";
+import type { Member } from "../../ring/partition-map/partition-map.ts";
+import { recordBytesMax } from "../protocol/frame-wire.ts";
 import { Frame, type FrameContext, type Sendable } from "./frame.ts";
 
 /** While a frame is unanswered the next one grows, for at most this long. An idle link adds no delay. */
@@ -45,12 +43,7 @@ export class Lane {
   }
 
   #newFrame(recordBytes: number): Frame {
-    const { ring } = this.#context;
-    const isShared =
-      recordBytes <= recordBytesMax &&
-      aboutOf(this.#owner).protocols[1] >= frameProtocol &&
-      supports(ring.featureLevel, Feature.frames) &&
-      ring.relay.reaches(this.#owner);
+    const isShared = recordBytes <= recordBytesMax && this.#context.ring.relay.reaches(this.#owner);
     const frame = new Frame(this.#context, this.#owner, isShared, isShared ? this.#answered : undefined);
     this.#frames.push(frame);
     return frame;

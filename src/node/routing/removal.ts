@@ -3,7 +3,6 @@
  * `engine/keyspace/removal-windows.ts`.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { At } from "../../engine/arguments/fields.ts";
 import {
   type AtomicBatch,
@@ -106,8 +105,7 @@ export function removedIn(result: Result): Result {
 
 /** Sends a request for which `isWindowUpdate` holds to one partition of each owner that it concerns. */
 export function sendWindowUpdate(router: Router, { parts }: AtomicBatch): void {
-  const { config, featureLevel, map } = router.ring;
-  if (!supports(featureLevel, Feature.removalWindows)) return;
+  const { config, map } = router.ring;
   const slots = parts[0]!.code === Code.closeWindow ? parts[0]!.numbers.slice(At.closeWindow.slots) : [];
   const partitions =
     slots.length === 0 ? map.assignments.keys() : slots.map((slot) => partitionOf(slot, config.partitions));

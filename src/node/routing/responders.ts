@@ -29,7 +29,7 @@ import { type Responder, serveRequests } from "./served-requests.ts";
 const replyBytes = 31 * 1024;
 const spareMax = 8;
 /** The limit on the total size of one frame's results. The last result may exceed it. */
-export const resultsBytesMax: number = 1024 * 1024;
+const resultsBytesMax = 1024 * 1024;
 
 export function serveOperations(router: RoutingContext): void {
   const spare: Buffer[] = [];

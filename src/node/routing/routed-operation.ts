@@ -4,14 +4,12 @@
  */
 
 import { RingcacheError } from "../../base/errors.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { atomicBatchSizeBytesMax, mayChange } from "../../engine/operations/execute.ts";
 import { Path } from "../../telemetry/metrics/operations.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
 import { recordBytesMax, recordSizeBytes } from "../protocol/frame-wire.ts";
-import { fromAbsoluteExpiry, toAbsoluteExpiry } from "../protocol/legacy-expiry.ts";
 import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
 import { AnswerCode, requestSizeBytes, resultOf, type WriteAnswer } from "../protocol/wire.ts";
 import type { Answer } from "./client-answer.ts";
@@ -55,8 +53,6 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
   readonly #number: number;
   /** Undefined if the operation is unordered. */
   readonly #order: PartitionOrder | undefined;
-  /** The client's request, if {@link request} is its rewritten form for 0.1.0. */
-  readonly #original: Request | undefined;
   readonly #mayReadReplica: boolean;
   #state: State = "new";
   /** The owner has asked for a message of its own. */
@@ -83,9 +79,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
     hash: number | undefined,
     mayReadReplica: boolean,
   ) {
-    const isLegacy = !supports(router.ring.featureLevel, Feature.relativeExpiry);
-    this.request = isLegacy ? toAbsoluteExpiry(request, router.runtime.wallMs()) : request;
-    this.#original = isLegacy ? request : undefined;
+    this.request = request;
     this.partition = partition;
     this.isWrite = mayChange(request);
     this.hash = hash;
@@ -155,10 +149,8 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
       : recordSizeBytes(this.request, this.trace, this.#unansweredAs);
     const isChained =
       isFirst || (previous?.chainIndex !== undefined && previous.frame === lane?.frameFor(recordBytes));
-    // An older owner would look for the deduplication record under the new incarnation, and execute the write twice.
-    const mayDuplicate = this.origin !== undefined && !supports(ring.featureLevel, Feature.requestOrigin);
     if (!isChained && this.#order!.hasWrites(this)) this.#fallBehind();
-    else if (ring.map.epoch < this.#epoch || mayDuplicate) this.#wait();
+    else if (ring.map.epoch < this.#epoch) this.#wait();
     else if (lane === undefined) this.#submit();
     else if (this.#client.deadlineMs <= 0) this.expire();
     else if (this.isWrite && this.sequence === 0 && unanswered.isFull) this.#wait(retryMs);
@@ -366,10 +358,8 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
     this.#fail(code, message, outcome);
   }
 
-  done(_number: number, found: Result, node?: string, nowMs?: number): void {
+  done(_number: number, result: Result, node?: string, nowMs?: number): void {
     this.#end();
-    const original = this.#original;
-    const result = original ? fromAbsoluteExpiry(original, found, this.#router.runtime.wallMs()) : found;
     this.#client.done(this.#number, result, node, nowMs);
   }
 

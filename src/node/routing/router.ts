@@ -6,15 +6,11 @@
  * once.
  */
 
-import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
-import { thisRelease } from "../../config/release.ts";
 import { atomicBatchCode, everyPartition, type Request } from "../../engine/keyspace/operation.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
 import { mayChange } from "../../engine/operations/execute.ts";
 import { mayBlock } from "../../engine/operations/types/loads.ts";
-import { withoutWindow } from "../../engine/operations/windows.ts";
 import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -23,8 +19,6 @@ import type { Log } from "../../telemetry/log.ts";
 import type { OperationCounters } from "../../telemetry/metrics/operations.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Listener } from "../protocol/answers.ts";
-import { withPutsOfLevel } from "../protocol/legacy-puts.ts";
-import { levelOf } from "../protocol/wire.ts";
 import { isReplicaRead, type ReplicaReader } from "../replica-reads/replica-reader.ts";
 import type { Saver } from "../replication/saver.ts";
 import { AllPartitions } from "./all-partitions.ts";
@@ -38,9 +32,6 @@ import { RoutedOperation } from "./routed-operation.ts";
 import type { OperationTraces } from "./traces.ts";
 import { UnansweredWrites } from "./unanswered-writes.ts";
 import { WaitingRoom } from "./waiting-room.ts";
-
-const notYet =
-  "the cluster may have nodes of an older release that doesn't support this operation: see `ringcache upgrade`";
 
 export interface RouterOptions {
   readonly ring: Ring;
@@ -78,8 +69,6 @@ export class Router implements InvalidationContext {
   #lanes = new Map<string, Lane>();
   #lanesByPartition: (Lane | undefined)[] = [];
   #map: PartitionMap | undefined;
-  /** Members may be of an older release, which doesn't know all operations. */
-  #mayHaveOlderMembers = false;
 
   constructor(options: RouterOptions) {
     const { ring, runtime, buffersBytes } = options;
@@ -95,10 +84,7 @@ export class Router implements InvalidationContext {
     this.room = new WaitingRoom(runtime, buffersBytes && buffersBytes / 2);
     this.deadlines = new Deadlines(runtime);
     this.extension = new DeadlineExtension(runtime, ring.config.requestDeadlineMs);
-    ring.on("map", () => {
-      this.#mayHaveOlderMembers = ring.featureLevel < thisRelease.level;
-      this.room.wakeAll();
-    });
+    ring.on("map", () => this.room.wakeAll());
     ring.on("lease", () => this.room.wakeAll());
   }
 
@@ -127,20 +113,12 @@ export class Router implements InvalidationContext {
    * must not change until it is answered. Requests of one `caller` take effect in their order on each key.
    */
   execute(
-    given: Request,
+    request: Request,
     partition: number,
     client: Answer,
     number: number,
     caller: Caller = libraryCaller,
   ): void {
-    const { featureLevel } = this.ring;
-    let request = supports(featureLevel, Feature.removalWindows) ? given : withoutWindow(given);
-    if (!supports(featureLevel, Feature.counterEntries)) request = withPutsOfLevel(request, featureLevel);
-    // Refuse regardless of the current owner, because the key may move to an older node.
-    if (this.#mayHaveOlderMembers && levelOf(request) > featureLevel) {
-      client.failed(number, new RingcacheError("UPGRADE_INCOMPLETE", notYet));
-      return;
-    }
     if (partition === everyPartition && request.code === atomicBatchCode) {
       new AllPartitions(this, request, client, number).start();
       return;

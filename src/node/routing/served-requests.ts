@@ -3,7 +3,6 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { freeBuffer } from "../../base/free-buffer.ts";
 import { invariant } from "../../base/invariant.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
 import {
   type AtomicBatch,
@@ -163,8 +162,7 @@ class ServedRequests implements Listener {
 
   failed(i: number, error: RingcacheError): void {
     this.#isExecuted[i] = false;
-    const isExempt = isExemptFull(error) && supports(this.#router.ring.featureLevel, Feature.exemptEntries);
-    this.#refuse(i, isExempt ? AnswerCode.exemptFull : answerCodeOf(error));
+    this.#refuse(i, isExemptFull(error) ? AnswerCode.exemptFull : answerCodeOf(error));
   }
 
   #refuse(i: number, code: number): void {

@@ -7,11 +7,9 @@ import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { encode } from "../../../tests/support/redis/resp.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import type { NodeConfig } from "../../config/config.ts";
-import { thisRelease } from "../../config/release.ts";
 import { Code, ofKey, setOf } from "../../engine/keyspace/operation.ts";
 import { startHttp } from "../../http/server.ts";
 import type { CacheNode } from "../../node/node.ts";
-import { levelOf } from "../../node/protocol/wire.ts";
 import { WaitingRoom } from "../../node/routing/waiting-room.ts";
 import { silentLog as log } from "../../telemetry/log.ts";
 
@@ -110,25 +108,3 @@ test.each([
     expect([await client.dbsize(), locking.mock.calls.length]).toEqual([2 * keys, isLocked ? 2 : 0]);
   },
 );
-
-test("below feature level 3, commands across slots use no new operation", async () => {
-  const cluster = await start({}, 0);
-  await cluster.join({ ...thisRelease, release: "0.2.0", level: 2 });
-  const node = await cluster.join();
-  const executed = vi.spyOn(node, "execute");
-  const locking = vi.spyOn(node.transactions, "send");
-  const client = cluster.client(1);
-  await client.mset("a", 1, "b", 2);
-  await client.rename("a", "c");
-  for (const key of ["{missing}same", "other"]) {
-    await client.watch("missing");
-    expect(await client.multi().incr(key).publish("channel", "x").exec()).toEqual([
-      [null, 1],
-      [null, 0],
-    ]);
-  }
-  expect(await client.mget("a", "b", "c")).toEqual([null, "2", "1"]);
-  await client.flushall();
-  expect(Math.max(...executed.mock.calls.map(([request]) => levelOf(request)))).toBe(2);
-  expect(locking).not.toHaveBeenCalled();
-});

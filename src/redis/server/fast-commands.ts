@@ -1,11 +1,9 @@
 /** The commands that have a decoder, found by the bytes of their names. */
 
 import { invariant } from "../../base/invariant.ts";
-import type { Feature } from "../../config/features.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
 import { Code } from "../../engine/keyspace/operation.ts";
 import { isFailure, type Result } from "../../engine/keyspace/result.ts";
-import { operationTable } from "../../engine/operations/table.ts";
 import { smallIntegerAt } from "../../storage/integer.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 import type { FastDecoder, OperationDecoder } from "../execution/command-definition.ts";
@@ -20,8 +18,6 @@ export class FastCommand {
   readonly name: Buffer;
   readonly reply: Reply;
   readonly code: Code;
-  /** The feature that its operation needs, if any. */
-  readonly feature: Feature | undefined;
   readonly values: number;
   readonly sign: number;
   readonly hasAmount: boolean;
@@ -34,7 +30,6 @@ export class FastCommand {
     this.name = Buffer.from(name);
     this.reply = new PlainReply(name);
     this.code = code;
-    this.feature = operationTable[code]!.feature;
     this.values = values ?? 0;
     this.sign = sign ?? 0;
     this.hasAmount = hasAmount === true;

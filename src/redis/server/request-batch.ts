@@ -7,12 +7,10 @@
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
-import { supports } from "../../config/features.ts";
 import { batchOperationsMax, keySizeBytesMax, noBytes } from "../../engine/keyspace/limits.ts";
 import { Code } from "../../engine/keyspace/operation.ts";
 import { ok, type Result } from "../../engine/keyspace/result.ts";
 import { mayChange } from "../../engine/operations/execute.ts";
-import { newestRedisFeature } from "../../engine/operations/table.ts";
 import type { Listener } from "../../node/protocol/answers.ts";
 import type { Batch } from "../../node/routing/batch.ts";
 import { partitionOf } from "../../ring/partition-map/slots.ts";
@@ -190,12 +188,7 @@ export class RequestBatch {
     const fast = fastCommandOf(buffer, parser.from(0), parser.to(0));
     if (fast instanceof OperationCommand) return this.#decode(connection, parser, fast);
     const number = fast?.numberOf(parser) ?? Number.NaN;
-    if (
-      fast === undefined ||
-      connection.database !== 0 ||
-      Number.isNaN(number) ||
-      !isEnabled(fast, connection)
-    )
+    if (fast === undefined || connection.database !== 0 || Number.isNaN(number))
       return this.plan(connection, parser.args());
     const { code, values } = fast;
     const step = fast.repeats ? fast.step : argc;
@@ -446,10 +439,5 @@ function groupOf(connection: Requester): ReplyGroup | undefined {
 }
 
 function knowsAllOperations({ context }: Requester): boolean {
-  return supports(context.ring?.featureLevel ?? 0, newestRedisFeature);
-}
-
-/** The router refuses a command's operation until all members support it. */
-function isEnabled({ feature }: FastCommand, { context }: Requester): boolean {
-  return feature === undefined || supports(context.ring?.featureLevel ?? 0, feature);
+  return context.ring !== undefined;
 }

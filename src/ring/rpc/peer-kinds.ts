@@ -1,4 +1,4 @@
-/** The kinds of peer requests; each belongs to one layer. */
+/** The kinds of peer requests; each belongs to one layer. Don't reuse a number that is missing here. */
 export const PeerKind = {
   rpc: 1,
   command: 2,
@@ -8,8 +8,6 @@ export const PeerKind = {
   lastMap: 6,
   pressure: 7,
   newerMap: 8,
-  /** Sent only by releases before 0.4.0, as is `writes`. */
-  reads: 9,
   presence: 10,
   dialBack: 11,
   meet: 12,
@@ -19,7 +17,6 @@ export const PeerKind = {
   near: 15,
   watch: 16,
   records: 17,
-  writes: 20,
   operations: 21,
   readLease: 22,
   /** The next two kinds are notices, which get no reply. */
@@ -32,7 +29,7 @@ export const PeerKind = {
   removalWindows: 28,
   /** An empty request, by which a member without the store says that it is leaving. */
   leaving: 29,
-  /** A call to a key's owner. Earlier releases send it as `rpc`, without the key. */
+  /** A call to a key's owner. */
   keyedCall: 30,
 } as const;
 

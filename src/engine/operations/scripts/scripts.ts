@@ -1,6 +1,5 @@
 /**
- * Native equivalents of the Lua scripts of popular packages, recognised by SHA-1. They are faster than the Lua interpreter and
- * work at every feature level.
+ * Native equivalents of the Lua scripts of popular packages, recognised by SHA-1. They are faster than the Lua interpreter.
  */
 import { At } from "../../arguments/fields.ts";
 import { limitPrefix } from "../../keyspace/result.ts";
@@ -14,7 +13,6 @@ function mapOf(...catalogues: Catalogue[]): ReadonlyMap<string, NativeScript> {
   return new Map(catalogues.flatMap((catalogue) => Object.entries(catalogue)));
 }
 
-const collectionScripts = mapOf(collectionLimiters, collectionLocks);
 const nativeScripts = mapOf(stringLimiters, stringLocks, collectionLimiters, collectionLocks);
 
 /** Scripts that SELECT the database given in their first argument. */
@@ -32,11 +30,6 @@ export const publishing: ReadonlyMap<string, number> = new Map([
 /** `sha`: 40 lowercase hexadecimal digits. */
 export function isKnownScript(sha: string): boolean {
   return nativeScripts.has(sha);
-}
-
-/** Whether the script may create a hash, list or sorted set. */
-export function makesCollections(sha: string): boolean {
-  return collectionScripts.has(sha);
 }
 
 function lineOf({ lines, secondKeyLines }: NativeScript, { access, keyIndex }: ScriptError): number {
