@@ -37,7 +37,7 @@ const thisProcess = {
 };
 
 async function ownKeys(plan) {
-  const cache = await createCache({ nats: new Embedded() });
+  const cache = await createCache({ coordination: new Embedded() });
   const manager = createManager();
   const keyv = createManager({ stores: [new Keyv()] });
   const bento = new BentoCache({

@@ -14,7 +14,7 @@ afterEach(async () => {
 });
 
 async function open(options: CreateCacheOptions<unknown> = {}): Promise<Cache> {
-  const cache = await createCache({ nats: new Embedded(), partitions: 4, ...options });
+  const cache = await createCache({ coordination: new Embedded(), partitions: 4, ...options });
   opened.push(cache);
   return cache;
 }
@@ -27,7 +27,7 @@ test.each<[unknown, RegExp]>([
   [[], /not an array$/],
   [new Date(), /not a Date$/],
   [{ node: 5 }, /^node must be a string, not 5$/],
-  [{ nats: 4222 }, /^nats must be a URL or an Embedded, not 4222$/],
+  [{ coordination: 4222 }, /^coordination must be .*, not a value of type number$/],
   [{ partitions: "64" }, /^partitions must be a whole number from 1 to 16384, not "64"$/],
   [{ onOwn: true }, /^onOwn must be a function, not true$/],
   [{ serializer: {} }, /^serializer.encode must be a function, not undefined$/],
@@ -70,8 +70,8 @@ test.each<[unknown, RegExp]>([[{ onRelease: "later" }, /^onRelease must be a fun
 
 test("node IDs may be names of Object.prototype properties", async () => {
   const ids = ["__proto__", "constructor", "toString"];
-  const nats = new Embedded();
-  const [first] = await Promise.all(ids.map((node) => open({ nats, node })));
+  const coordination = new Embedded();
+  const [first] = await Promise.all(ids.map((node) => open({ coordination, node })));
   const { node } = first!;
   await node.ring.waitForNodes(3);
   await node.ring.waitForPartitions();
@@ -164,8 +164,8 @@ test("a logger that throws or rejects causes one process warning and does not af
   };
   try {
     const embedded = new Embedded();
-    const one = await open({ nats: embedded, node: "a", log: broken });
-    const two = await open({ nats: embedded, node: "b", log: broken });
+    const one = await open({ coordination: embedded, node: "a", log: broken });
+    const two = await open({ coordination: embedded, node: "b", log: broken });
     await one.node.ring.waitForNodes(2);
     await two.set("k", 1);
     expect(await one.get("k")).toBe(1);

@@ -9,8 +9,8 @@ let cache;
 let loads = 0;
 
 serve({
-  async join(nats, node, nodes) {
-    cache = await createCache({ node, nats, maxMemory: "256mb" });
+  async join(coordination, node, nodes) {
+    cache = await createCache({ node, coordination, maxMemory: "256mb" });
     await cache.node.ring.waitForNodes(nodes);
     await cache.node.whenReady();
   },

@@ -18,12 +18,12 @@ let valueBytes;
 
 serve({
   /** `options` are passed on to `createCache`. */
-  async join(nats, node, options = {}) {
-    cache = await createCache({ node, nats, serializer: bytesSerializer, ...plain, ...options });
+  async join(coordination, node, options = {}) {
+    cache = await createCache({ node, coordination, serializer: bytesSerializer, ...plain, ...options });
   },
   /** Further nodes in this process, which only serve. */
-  async host(nats, names, options = {}) {
-    await Promise.all(names.map((node) => createCache({ node, nats, ...plain, ...options })));
+  async host(coordination, names, options = {}) {
+    await Promise.all(names.map((node) => createCache({ node, coordination, ...plain, ...options })));
   },
   /** Starts a Redis server and resolves with its port. */
   async openRedis() {

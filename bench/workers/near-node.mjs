@@ -8,9 +8,9 @@ const value = { id: 17, name: "Alice", mail: "alice@example.org" };
 let cache;
 
 serve({
-  async join(nats, node, isNear) {
+  async join(coordination, node, isNear) {
     const near = isNear ? { maxMemory: "16mb" } : false;
-    cache = await createCache({ node, nats, backups: 1, maxMemory: "64mb", near });
+    cache = await createCache({ node, coordination, backups: 1, maxMemory: "64mb", near });
   },
   async ready(nodes) {
     await cache.node.ring.waitForNodes(nodes);

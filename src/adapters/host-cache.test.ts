@@ -68,7 +68,7 @@ test("the cache's defaults don't change how long the entries of an adapter live"
 });
 
 test("with a near cache, Keyv and a namespace with `near: false` return objects that callers may change", async () => {
-  const cache = await createCache({ nats: new Embedded(), near: { maxMemory: "1mb" } });
+  const cache = await createCache({ coordination: new Embedded(), near: { maxMemory: "1mb" } });
   onTestFinished(() => cache.close());
   const keyv = new Keyv({ store: new KeyvRingcache(cache) });
   Object.assign(keyv, { serialize: undefined, deserialize: undefined });
@@ -83,10 +83,10 @@ test("with a near cache, Keyv and a namespace with `near: false` return objects 
 });
 
 test("during an outage adapters open the circuit and fail fast, and afterwards they use the cache again", async () => {
-  const nats = new Embedded();
-  const member = await createCache({ nats, partitions: 4 });
+  const coordination = new Embedded();
+  const member = await createCache({ coordination, partitions: 4 });
   // A call that waited for the deadline would outlast the test.
-  const cache = await createCache({ nats, role: "client", requestDeadlineMs: 600_000 });
+  const cache = await createCache({ coordination, role: "client", requestDeadlineMs: 600_000 });
   const warnings = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   onTestFinished(async () => {
     warnings.mockRestore();
@@ -127,7 +127,7 @@ test("during an outage adapters open the circuit and fail fast, and afterwards t
   const open = "DEADLINE_EXCEEDED";
   expect(results).toEqual([2, open, open, open, undefined, null, open, undefined, open, open, open]);
 
-  const replacement = await createCache({ nats, partitions: 4 });
+  const replacement = await createCache({ coordination, partitions: 4 });
   onTestFinished(() => replacement.close());
   await expect.poll(() => manager.wrap("key", () => 3).then(() => manager.get("key"))).toBe(3);
   await expect.poll(() => express.increment("key")).toHaveProperty("totalHits");

@@ -59,9 +59,9 @@ test("items live for their own ttl, or that of the driver", async () => {
 });
 
 test("given createCache options, the driver opens its own cache and closes it on dispose", async () => {
-  const nats = new Embedded();
-  const storage = createStorage({ driver: ringcache({ nats }) });
-  const other = createStorage({ driver: ringcache({ node: "web-2", nats }) });
+  const coordination = new Embedded();
+  const storage = createStorage({ driver: ringcache({ coordination }) });
+  const other = createStorage({ driver: ringcache({ node: "web-2", coordination }) });
   await storage.setItem("key", "value");
   expect(await other.getItem("key")).toBe("value");
   await storage.dispose();
@@ -75,7 +75,7 @@ test("while the cache can't join its cluster, driver calls fail fast", async () 
   const silent = createServer();
   await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
   const { port } = silent.address() as AddressInfo;
-  const driver = ringcache({ nats: `nats://127.0.0.1:${port}`, startTimeoutMs: 10_000 });
+  const driver = ringcache({ coordination: `nats://127.0.0.1:${port}`, startTimeoutMs: 10_000 });
   const code = (): Promise<string> => driver.getItem("key").then(String, (error) => error.code);
   expect(await code()).toBe("NOT_READY");
   // A call that waited for the connection attempt would fail with the attempt's error instead.
@@ -91,10 +91,10 @@ test.each([
   ["the same node id", { node: "web-1" }, { node: "web-1" }],
   ["different options", { maxMemory: "8mb" }, { maxMemory: "16mb" }],
 ])("two mounts with %s work in one process, and one outlives the other", async (_, first, second) => {
-  const nats = new Embedded();
+  const coordination = new Embedded();
   const storage = createStorage()
-    .mount("a", ringcache({ nats, base: "a", ...first }))
-    .mount("b", ringcache({ nats, base: "b", ...second }));
+    .mount("a", ringcache({ coordination, base: "a", ...first }))
+    .mount("b", ringcache({ coordination, base: "b", ...second }));
   await Promise.all([storage.setItem("a:key", 1), storage.setItem("b:key", 2)]);
   await storage.clear("a");
   await storage.unmount("a");
@@ -104,7 +104,10 @@ test.each([
 });
 
 test("mounts of different embedded clusters share nothing", async () => {
-  const [one, other] = [ringcache({ nats: new Embedded() }), ringcache({ nats: new Embedded() })];
+  const [one, other] = [
+    ringcache({ coordination: new Embedded() }),
+    ringcache({ coordination: new Embedded() }),
+  ];
   await one.setItem("key", "value");
   expect(await other.getItem("key")).toBeNull();
   await Promise.all([one.dispose(), other.dispose()]);

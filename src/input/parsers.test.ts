@@ -48,7 +48,7 @@ test("booleans and choices ignore case and know synonyms, but don't guess", () =
 
 test("the library uses the same parsers", async () => {
   const cache = await createCache({
-    nats: new Embedded(),
+    coordination: new Embedded(),
     partitions: 2,
     maxMemory: "16Mi",
     eviction: "allkeys-lru" as "lru",

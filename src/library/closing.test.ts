@@ -7,10 +7,10 @@ test.each([
   ["plain", {}],
   ["compressed", { compress: { aboveBytes: 10 } }],
 ])("close() finishes a %s write that has to be retried", async (_, options) => {
-  const nats = new Embedded();
-  const member = await createCache({ nats, node: "member" });
+  const coordination = new Embedded();
+  const member = await createCache({ coordination, node: "member" });
   onTestFinished(() => member.close());
-  const client = await createCache({ nats, node: "client", role: "client", ...options });
+  const client = await createCache({ coordination, node: "client", role: "client", ...options });
   const { peers } = client.node.ring;
   const call = peers.call.bind(peers);
   let failures = 5;
@@ -26,17 +26,17 @@ test.each([
 });
 
 test("close() finishes a setMany of several chunks", async () => {
-  const nats = new Embedded();
-  const member = await createCache({ nats, node: "member" });
+  const coordination = new Embedded();
+  const member = await createCache({ coordination, node: "member" });
   onTestFinished(() => member.close());
-  const client = await createCache({ nats, node: "client", role: "client" });
+  const client = await createCache({ coordination, node: "client", role: "client" });
   const keys = Array.from({ length: 600 }, (_, i) => `key ${i}`);
   const [{ errors }] = await Promise.all([client.setMany(keys.map((key) => [key, 1])), client.close()]);
   expect([errors.size, (await member.getMany(keys)).size]).toEqual([0, 600]);
 });
 
 test("a node that was drained while alone hands over to a node that joins before it closes", async () => {
-  const options = { nats: new Embedded(), backups: 0 };
+  const options = { coordination: new Embedded(), backups: 0 };
   const keys = Array.from({ length: 200 }, (_, i) => `key ${i}`);
   const old = await createCache(options);
   await old.setMany(keys.map((key) => [key, 1]));

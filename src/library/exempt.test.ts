@@ -4,7 +4,12 @@ import { type Cache, createCache, Embedded } from "../index.ts";
 const page = "x".repeat(10_000);
 
 async function open(options = {}): Promise<Cache> {
-  const cache = await createCache({ nats: new Embedded(), partitions: 4, maxMemory: "8mb", ...options });
+  const cache = await createCache({
+    coordination: new Embedded(),
+    partitions: 4,
+    maxMemory: "8mb",
+    ...options,
+  });
   onTestFinished(() => cache.close());
   return cache;
 }

@@ -230,8 +230,9 @@ describe.each(entryPoints)("$name", (entryPoint) => {
   });
 
   test("a holder whose lock was lost with its owner node can't release the next holder's lock", async () => {
-    const nats = new Embedded();
-    const open = (node: string): Promise<Cache> => createCache({ nats, node, partitions: 8, backups: 0 });
+    const coordination = new Embedded();
+    const open = (node: string): Promise<Cache> =>
+      createCache({ coordination, node, partitions: 8, backups: 0 });
     const [here, there] = (await Promise.all([open("here"), open("there")])) as [Cache, Cache];
     await here.node.ring.waitForNodes(2);
     await here.node.ring.waitForPartitions();

@@ -12,18 +12,18 @@ async function open(options: CreateCacheOptions<unknown>): Promise<Cache> {
 }
 
 test("unnamed caches that start together get distinct ids, and an explicit id that is taken fails", async () => {
-  const nats = new Embedded();
-  const caches = await Promise.all([open({ nats }), open({ nats }), open({ nats })]);
+  const coordination = new Embedded();
+  const caches = await Promise.all([open({ coordination }), open({ coordination }), open({ coordination })]);
   const ids = new Set(caches.map(({ node }) => node.nodeId));
   expect([ids.size, ids.has("node-1")]).toEqual([3, true]);
   await caches[0].set("k", 1);
-  await expect(open({ nats, node: "node-1" })).rejects.toMatchObject({ code: "NODE_ID_IN_USE" });
+  await expect(open({ coordination, node: "node-1" })).rejects.toMatchObject({ code: "NODE_ID_IN_USE" });
   for (const cache of caches) expect(await cache.get("k")).toBe(1);
 });
 
 test("a second unnamed ring gets a generated id", async () => {
-  const nats = new Embedded();
-  const rings = [await joinRing({ nats }), await joinRing({ nats })];
+  const coordination = new Embedded();
+  const rings = [await joinRing({ coordination }), await joinRing({ coordination })];
   expect(rings.map(({ nodeId }) => nodeId)).toEqual(["node-1", expect.stringMatching(/-[0-9a-f]{8}$/)]);
   for (const ring of rings) await ring.close();
 });
@@ -31,14 +31,16 @@ test("a second unnamed ring gets a generated id", async () => {
 test("a data folder keeps its generated id and its entries, and accepts no other id", async () => {
   const data = { dir: mkdtempSync(join(tmpdir(), "ringcache-id-")) };
   onTestFinished(() => rmSync(data.dir, { recursive: true }));
-  const nats = new Embedded();
-  const first = await open({ nats });
-  const second = await open({ nats, data });
+  const coordination = new Embedded();
+  const first = await open({ coordination });
+  const second = await open({ coordination, data });
   await second.set("k", 1);
   await first.close();
   await second.close();
-  await expect(open({ nats, data, node: "other" })).rejects.toMatchObject({ code: "DATA_DIR_FOREIGN" });
-  const restarted = await open({ nats, data });
+  await expect(open({ coordination, data, node: "other" })).rejects.toMatchObject({
+    code: "DATA_DIR_FOREIGN",
+  });
+  const restarted = await open({ coordination, data });
   expect([restarted.node.nodeId, await restarted.get("k")]).toEqual([second.node.nodeId, 1]);
 });
 
@@ -47,23 +49,23 @@ test.each(["stops", "crashes"])(
   async (how) => {
     const data = { dir: mkdtempSync(join(tmpdir(), "ringcache-id-")), fsync: "always" } as const;
     onTestFinished(() => rmSync(data.dir, { recursive: true }));
-    const nats = new Embedded();
-    const server = await open({ nats, node: "node-1", data });
+    const coordination = new Embedded();
+    const server = await open({ coordination, node: "node-1", data });
     await server.set("k", 1);
     if (how === "crashes") await server.node.close();
     await server.close();
-    const application = await open({ nats });
+    const application = await open({ coordination });
     expect(application.node.nodeId).not.toBe("node-1");
-    await open({ nats, node: "node-1", data });
+    await open({ coordination, node: "node-1", data });
     expect(await application.get("k")).toBe(1);
   },
 );
 
 test("an unnamed member gets the ID node-1 in a cluster of applications, but not in one with servers", async () => {
   const idBeside = async (options: CreateCacheOptions<unknown>): Promise<string> => {
-    const nats = new Embedded();
-    await open({ nats, node: "node-2", ...options });
-    return (await open({ nats })).node.nodeId;
+    const coordination = new Embedded();
+    await open({ coordination, node: "node-2", ...options });
+    return (await open({ coordination })).node.nodeId;
   };
   expect(await idBeside({})).toBe("node-1");
   expect(await idBeside({ advertiseHttp: "127.0.0.1:8082" })).not.toBe("node-1");

@@ -3,7 +3,7 @@ import { type Cache, createCache, Embedded } from "../index.ts";
 
 let cache: Cache;
 beforeAll(async () => {
-  cache = await createCache({ nats: new Embedded(), partitions: 4, defaults: { ttl: "1h" } });
+  cache = await createCache({ coordination: new Embedded(), partitions: 4, defaults: { ttl: "1h" } });
 });
 afterAll(() => cache.close());
 

@@ -30,7 +30,7 @@ test("a script opens, closes and reopens an embedded cache with a data folder", 
   onTestFinished(() => rmSync(dir, { recursive: true }));
   const script = `
     const data = { dir: process.argv[1] };
-    const cache = await createCache({ nats: new Embedded(), data, heartbeatMs: 200, leaseMs: 1000 });
+    const cache = await createCache({ coordination: new Embedded(), data, heartbeatMs: 200, leaseMs: 1000 });
     await print(cache.increment("runs"));
     await cache.close();`;
   expect([outputOf(script, dir), outputOf(script, dir)]).toEqual([["1"], ["2"]]);
@@ -39,7 +39,7 @@ test("a script opens, closes and reopens an embedded cache with a data folder", 
 test("a start that times out rejects before the process exits", () => {
   const script = `
     for (const open of [createCache, joinRing]) {
-      await print(open({ nats: new Embedded(), role: "client", startTimeoutMs: 50 }));
+      await print(open({ coordination: new Embedded(), role: "client", startTimeoutMs: 50 }));
     }`;
   expect(outputOf(script)).toEqual(["DEADLINE_EXCEEDED", "DEADLINE_EXCEEDED"]);
 });
@@ -67,9 +67,9 @@ test("pending calls keep a process without sockets alive", () => {
 
 test("the calls of a client whose cluster is gone reject before the process exits", () => {
   const script = `
-    const nats = new Embedded();
-    const member = await createCache({ nats, partitions: 2 });
-    const cache = await createCache({ nats, role: "client", requestDeadlineMs: 50 });
+    const coordination = new Embedded();
+    const member = await createCache({ coordination, partitions: 2 });
+    const cache = await createCache({ coordination, role: "client", requestDeadlineMs: 50 });
     await member.close();
     await print(cache.get("a"));
     await print(cache.set("a", 1));
@@ -82,7 +82,7 @@ test("the calls of a client whose cluster is gone reject before the process exit
 
 test("calls that are pending at close settle, and then let the process exit", () => {
   const script = `
-    const cache = await createCache({ nats: new Embedded() });
+    const cache = await createCache({ coordination: new Embedded() });
     await cache.lock("l", { ttl: "1h" });
     const changes = cache.watch();
     await changes.next();

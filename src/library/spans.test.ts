@@ -7,7 +7,7 @@ let exporter: RecordedSpans;
 let cache: Cache;
 beforeAll(async () => {
   exporter = new RecordedSpans();
-  cache = await createCache({ nats: new Embedded(), platform: "traced" });
+  cache = await createCache({ coordination: new Embedded(), platform: "traced" });
 });
 afterAll(async () => {
   await cache.close();

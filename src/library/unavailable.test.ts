@@ -6,7 +6,7 @@ let cache: Cache<{ n: number }>;
 let open: () => void;
 beforeAll(async () => {
   const opened = new Promise<void>((resolve) => (open = resolve));
-  cache = await createCache({ nats: new Embedded(), requestDeadlineMs: 50, onOwn: () => opened });
+  cache = await createCache({ coordination: new Embedded(), requestDeadlineMs: 50, onOwn: () => opened });
 });
 afterAll(async () => {
   open();
@@ -61,7 +61,7 @@ test("loaded values that can't be stored are counted, and logged with the reason
   const prices = cache.namespace<unknown>("prices");
   expect(await prices.getOrSet("unreachable", () => 1)).toBe(1);
   expect(counts).toMatchObject({ loads: 1, failedLoads: 0, unstored: 1 });
-  const other = await createCache({ nats: new Embedded(), log });
+  const other = await createCache({ coordination: new Embedded(), log });
   expect(await other.getOrSet("no JSON", () => 5n)).toBe(5n);
   expect(await other.getOrSet("no JSON", () => 5n)).toBe(5n);
   expect(await other.getOrSet("skipped", ({ skip }) => skip(1))).toBe(1);

@@ -127,9 +127,9 @@ describe.each(entryPoints)("$name", (entryPoint) => {
 });
 
 test("a mirror that reloads at each gap converges while nodes join, leave and crash", async () => {
-  const nats = new Embedded();
+  const coordination = new Embedded();
   const open = async (node: string, role: "member" | "client" = "member"): Promise<Cache<number>> => {
-    const cache = await createCache<number>({ ...settings, nats, node, role });
+    const cache = await createCache<number>({ ...settings, coordination, node, role });
     onTestFinished(async () => {
       await cache.node.close();
       await cache.close();

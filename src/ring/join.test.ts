@@ -4,7 +4,7 @@ import { openMembership } from "./join.ts";
 import { Embedded } from "./member-options.ts";
 
 const open = (given: Partial<NodeConfig>): ReturnType<typeof openMembership> =>
-  openMembership({ nats: new Embedded(), ...given });
+  openMembership({ coordination: new Embedded(), ...given });
 
 test.each<[Partial<NodeConfig>, string]>([
   [{ backups: -1 }, `backups must be a whole number from 0 to ${replicasMax}, not -1`],

@@ -12,7 +12,7 @@ import { Embedded } from "./member-options.ts";
 import { Ring } from "./ring.ts";
 
 test("a node that leaves after an incomplete drain stops serving its remaining partitions", async () => {
-  const common = { nats: new Embedded(), partitions: 64, backups: 1 };
+  const common = { coordination: new Embedded(), partitions: 64, backups: 1 };
   let start: () => void = () => {};
   let end: () => void = () => {};
   const begun = new Promise<void>((resolve) => {
@@ -56,15 +56,15 @@ test("a fenced node that hasn't rejoined leaves immediately, without draining", 
   });
   await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
   const { port } = silent.address() as { port: number };
-  const nats = new Embedded();
-  const common = { nats, partitions: 8, backups: 1, drainTimeoutMs: 60_000 };
+  const coordination = new Embedded();
+  const common = { coordination, partitions: 8, backups: 1, drainTimeoutMs: 60_000 };
   const one = await joinRing({ ...common, node: "one" });
   const two = await joinRing({ ...common, node: "two" });
   const comingBack = new Promise<void>((resolve) => {
     probed = resolve;
   });
   // Give its record to another incarnation.
-  const members = await new MemoryCoordination(nats.store).openBucket("cache-platform-members");
+  const members = await new MemoryCoordination(coordination.store).openBucket("cache-platform-members");
   const renewOther = async (beat: number): Promise<void> => {
     for (let written = false; !written; ) {
       const { value, revision } = (await members.get("two"))!;
@@ -83,14 +83,14 @@ test("a fenced node that hasn't rejoined leaves immediately, without draining", 
 });
 
 test("a node that is repeatedly declared dead backs off before rejoining, and logs why", async () => {
-  const nats = new Embedded();
+  const coordination = new Embedded();
   const lines: string[] = [];
   const note = ({ event }: { event: string }, message: string): void =>
     void lines.push(`${event}: ${message}`);
   const log: Log = { debug: () => {}, info: () => {}, warn: note, error: note };
-  const one = await joinRing({ nats, node: "one", partitions: 8 });
-  const two = await joinRing({ nats, node: "two", partitions: 8, log });
-  const members = await new MemoryCoordination(nats.store).openBucket("cache-platform-members");
+  const one = await joinRing({ coordination, node: "one", partitions: 8 });
+  const two = await joinRing({ coordination, node: "two", partitions: 8, log });
+  const members = await new MemoryCoordination(coordination.store).openBucket("cache-platform-members");
   const markDead = async (): Promise<void> => {
     const { incarnation } = two;
     for (let written = false; !written; ) {

@@ -17,7 +17,7 @@ function visitor() {
 test.each(["express", "fastify"])(
   "%s sessions are shared by three processes, and survive a burst of cached pages and a kill",
   async (framework) => {
-    const options = { nats: (await ownNats()).url, maxMemory: "8mb", near: { maxMemory: "1mb" } };
+    const options = { coordination: (await ownNats()).url, maxMemory: "8mb", near: { maxMemory: "1mb" } };
     const start = () =>
       startApplication(fileURLToPath(new URL("session-app.mjs", import.meta.url)), [
         framework,

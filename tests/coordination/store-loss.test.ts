@@ -26,7 +26,7 @@ function recording(node: string): Log {
 }
 
 async function start(node: string): Promise<Ring> {
-  const ring = await joinRing({ ...options, node, nats: server.url, log: recording(node) });
+  const ring = await joinRing({ ...options, node, coordination: server.url, log: recording(node) });
   rings.push(ring);
   return ring;
 }

@@ -34,7 +34,7 @@ afterAll(async () => {
 });
 
 function child(kind: "cache" | "ring", node: string, hooks: { hooksFile?: string; hookMs?: number } = {}) {
-  const options = { node, nats: nats.url, platform: `library-${kind}`, partitions: 16 };
+  const options = { node, coordination: nats.url, platform: `library-${kind}`, partitions: 16 };
   return cluster.add(new LibraryProcess({ kind, options, ...hooks })).ready();
 }
 
@@ -79,7 +79,7 @@ test("the built package runs without any other package installed", async () => {
   }
   const program = `
     import { createCache, Embedded } from "ringcache";
-    const cache = await createCache({ nats: new Embedded(), node: "alone" });
+    const cache = await createCache({ coordination: new Embedded(), node: "alone" });
     await cache.set("k", { v: 1 });
     console.log(JSON.stringify(await cache.get("k")), (await cache.node.metrics()).includes("ringcache_"));
     await cache.close();
@@ -93,7 +93,7 @@ test("the built package runs without any other package installed", async () => {
 describe("an embedded cluster", () => {
   test("supports typed values, serializers and TTLs, and hands over on close", async () => {
     const nats = new Embedded();
-    const options = { nats, partitions: 16 };
+    const options = { coordination: nats, partitions: 16 };
     const open = (node: string): Promise<Cache> => createCache({ ...options, node });
     const [a, b, c] = (await Promise.all([open("a"), open("b"), open("c")])) as [Cache, Cache, Cache];
     const raw = await createCache({ ...options, node: "raw", serializer: bytesSerializer });
@@ -140,10 +140,12 @@ describe("an embedded cluster", () => {
       "the entry expires",
     );
     await expect(open("a")).rejects.toMatchObject({ code: "NODE_ID_IN_USE" });
-    await expect(createCache({ nats, node: "d", partitions: 8 })).rejects.toMatchObject({
+    await expect(createCache({ coordination: nats, node: "d", partitions: 8 })).rejects.toMatchObject({
       code: "PARTITIONS_MISMATCH",
     });
-    await expect(createCache({ nats, node: "no good" })).rejects.toMatchObject({ code: "OPTION_INVALID" });
+    await expect(createCache({ coordination: nats, node: "no good" })).rejects.toMatchObject({
+      code: "OPTION_INVALID",
+    });
 
     await Promise.all([dates.close(), raw.close()]);
     await a.close();
@@ -157,7 +159,7 @@ describe("an embedded cluster", () => {
 
   test("a ring emits membership events and balances its partitions", async () => {
     const nats = new Embedded();
-    const open = (node: string): Promise<Ring> => joinRing({ nats, node, partitions: 16 });
+    const open = (node: string): Promise<Ring> => joinRing({ coordination: nats, node, partitions: 16 });
     const a = await open("a");
     const seen: string[] = [];
     let epoch = a.table.epoch;
@@ -262,7 +264,7 @@ describe("a ring in three processes", () => {
 
     // Join from this process too, to check that binary payloads arrive unchanged.
     const here = await joinRing({
-      nats: nats.url,
+      coordination: nats.url,
       platform: "library-ring",
       partitions: 16,
       node: "ring-here",

@@ -15,7 +15,7 @@ interface Call {
 }
 
 test("in three processes no load returns a value from before a finished forced refresh, and every error has its cause", async () => {
-  const common = { nats: (await ownNats()).url, requestDeadlineMs: 60_000 };
+  const common = { coordination: (await ownNats()).url, requestDeadlineMs: 60_000 };
   const programs = [{}, { near: { maxMemory: "1mb" } }, { role: "client" }].map(
     (own, i) =>
       new Program(

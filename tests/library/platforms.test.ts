@@ -96,7 +96,7 @@ test("adapters that are given options start the thread, and share its node with 
     import { nextCaches } from "ringcache/next";
     import driver from "ringcache/unstorage";
     const options = { coordination, platform: "adapters", partitions: 8 };
-    const storage = driver({ ...options, coordination: undefined, nats: coordination });
+    const storage = driver(options);
     const cache = sharedCache(options);
     while (!(await storage.setItem("key", "value").then(() => true, () => false)));
     const threadsOfAdapter = threads;

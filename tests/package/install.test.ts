@@ -114,7 +114,7 @@ const typedProgram = `
     driver({ cache: await createCache() });
     new KeyvRingcache(registered.cache);
     (await registered.queries.getOrSet("k", async () => 1, { ttl: "1h", reads: { users: { id: 1 } } })).toFixed();
-    const cache = await createCache<{ name: string }>({ nats: new Embedded() });
+    const cache = await createCache<{ name: string }>({ coordination: new Embedded() });
     const isTyped: 0 extends 1 & typeof cache ? never : true = true;
     return isTyped && (await cache.get("user"))?.name;
   }

@@ -28,7 +28,7 @@ const printed = (program: Program, text: string) =>
 
 test("an application that throws right after createCache loses nothing", async () => {
   const data = JSON.stringify({ dir: join(folder, "embedded"), fsync: "always" });
-  const open = `const cache = await createCache({ nats: new Embedded(), data: ${data} }), keys = ${JSON.stringify(keysOf(200))};`;
+  const open = `const cache = await createCache({ coordination: new Embedded(), data: ${data} }), keys = ${JSON.stringify(keysOf(200))};`;
   await application(`${open} await Promise.all(keys.map((key) => cache.set(key, key))); await cache.close();`)
     .exited;
   for (let i = 0; i < 2; i++) {
@@ -76,10 +76,10 @@ test("two of three processes that block their event loops for 8 s lose no entry 
   onTestFinished,
 }) => {
   const nats = shared.nats.url;
-  const cache = await createCache({ nats, node: "a" });
+  const cache = await createCache({ coordination: nats, node: "a" });
   onTestFinished(() => cache.close());
   const others = ["b", "c"].map((node) =>
-    application(`const cache = await createCache(${JSON.stringify({ nats, node })});
+    application(`const cache = await createCache(${JSON.stringify({ coordination: nats, node })});
       cache.node.ring.on("fenced", () => console.log("fenced"));
       process.stdin.on("data", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 8000));`),
   );

@@ -531,7 +531,7 @@ test("an export through a client node names the library entries that lose metada
   needsPrograms(context, "nats-server");
   const nats = await startNatsServer();
   onTestFinished(() => nats.stop());
-  const cache = await createCache({ nats: nats.url, compress: { aboveBytes: 100 } });
+  const cache = await createCache({ coordination: nats.url, compress: { aboveBytes: 100 } });
   onTestFinished(() => cache.close());
   const sidecar = new NodeProcess({
     node: "sidecar",

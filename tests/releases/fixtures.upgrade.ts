@@ -5,19 +5,13 @@
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { onTestFinished, test } from "vitest";
 import { checkout, startDev } from "./compatibility/dev-cluster.ts";
 import { compressData, expectEntries, writeStoredFiles } from "./compatibility/stored-files.ts";
-import { surfaceOf } from "./compatibility/surface.ts";
 import { folderOf, releases } from "./releases.ts";
 
 const fixtures = join(checkout, "tests/releases/compatibility/fixtures");
 const withPersistence = releases.filter(({ level }) => level >= 2);
-
-test.each(releases)("the recorded surface of $version is that of its commit", async ({ version, commit }) => {
-  const lines = await surfaceOf(folderOf(commit));
-  await expect(`${lines.join("\n")}\n`).toMatchFileSnapshot(join(fixtures, version, "surface.txt"));
-});
 
 test.each(withPersistence)("a data folder freshly written by $version opens", async ({ version, commit }) => {
   const files = mkdtempSync(join(tmpdir(), "ringcache-stored-"));

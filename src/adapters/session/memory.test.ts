@@ -15,7 +15,7 @@ import { MemoryPressure } from "../../node/memory/pressure.ts";
 import { RingcacheSessionStore } from "../session.ts";
 
 async function smallSite(library: Library, options: SiteOptions = {}) {
-  const cache = await createCache({ nats: new Embedded(), maxMemory: "8mb", partitions: 1 });
+  const cache = await createCache({ coordination: new Embedded(), maxMemory: "8mb", partitions: 1 });
   onTestFinished(() => cache.close());
   const store = new RingcacheSessionStore(cache);
   return {

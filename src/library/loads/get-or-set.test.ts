@@ -9,9 +9,9 @@ let member: Cache;
 let client: Cache;
 
 beforeAll(async () => {
-  const nats = new Embedded();
-  member = await createCache({ nats, node: "member" });
-  client = await createCache({ nats, node: "client", role: "client", requestDeadlineMs: 600_000 });
+  const coordination = new Embedded();
+  member = await createCache({ coordination, node: "member" });
+  client = await createCache({ coordination, node: "client", role: "client", requestDeadlineMs: 600_000 });
 });
 afterAll(async () => {
   await client.close();

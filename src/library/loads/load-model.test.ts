@@ -8,7 +8,7 @@ import { type Cache, createCache, Embedded, type LoadOptions } from "../../index
 
 const caches: Cache<number>[] = [];
 beforeAll(async () => {
-  const common = { nats: new Embedded(), partitions: 4, requestDeadlineMs: 60_000 };
+  const common = { coordination: new Embedded(), partitions: 4, requestDeadlineMs: 60_000 };
   caches.push(await createCache({ ...common, node: "a" }));
   caches.push(await createCache({ ...common, node: "b", near: { maxMemory: "1mb" } }));
   caches.push(await createCache({ ...common, node: "c", role: "client" }));

@@ -3,14 +3,14 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { mayBlock } from "../../engine/operations/types/loads.ts";
 import { type Cache, createCache, Embedded, type LoadOptions } from "../../index.ts";
 
-let nats: Embedded;
+let coordination: Embedded;
 let one: Cache;
 let other: Cache;
 const open = (node: string, more = {}) =>
-  createCache({ nats, node, partitions: 8, requestDeadlineMs: 60_000, ...more });
+  createCache({ coordination, node, partitions: 8, requestDeadlineMs: 60_000, ...more });
 
 beforeAll(async () => {
-  nats = new Embedded();
+  coordination = new Embedded();
   [one, other] = [await open("one"), await open("other", { near: { maxMemory: "1mb" } })];
   await other.node.whenReady();
 });
@@ -154,11 +154,11 @@ test("refreshes whose partition moves meanwhile leave no older value", async () 
 
 test("a forced refresh during an outage removes the older value when the cache is back", async () => {
   const own = new Embedded();
-  const first = await createCache({ nats: own, partitions: 1, requestDeadlineMs: 200 });
+  const first = await createCache({ coordination: own, partitions: 1, requestDeadlineMs: 200 });
   let resume!: () => void;
   const resumed = new Promise<void>((resolve) => (resume = resolve));
   const second = await createCache({
-    nats: own,
+    coordination: own,
     partitions: 1,
     requestDeadlineMs: 200,
     onOwn: () => resumed,

@@ -12,8 +12,8 @@ afterEach(async () => {
 });
 
 async function cluster(count: number, options: CreateCacheOptions<unknown> = {}): Promise<Cache<unknown>[]> {
-  const nats = new Embedded();
-  const common = { nats, partitions: 8, backups: 1, near: { maxMemory: "1mb" }, ...options };
+  const coordination = new Embedded();
+  const common = { coordination, partitions: 8, backups: 1, near: { maxMemory: "1mb" }, ...options };
   const opened = Array.from({ length: count }, (_, i) => createCache({ ...common, node: `n${i + 1}` }));
   caches.push(...(await Promise.all(opened)));
   await Promise.all(caches.map((cache) => cache.node.ring.waitForNodes(count)));
@@ -47,8 +47,8 @@ async function near(cache: Cache, key: string): Promise<unknown> {
 }
 
 test("a client node also has a near cache, which follows the members' writes", async () => {
-  const nats = new Embedded();
-  const common = { nats, partitions: 8, backups: 1, near: { maxMemory: "1mb" } };
+  const coordination = new Embedded();
+  const common = { coordination, partitions: 8, backups: 1, near: { maxMemory: "1mb" } };
   const members = await Promise.all(["n1", "n2"].map((node) => createCache({ ...common, node })));
   const client = await createCache({ ...common, node: "job", role: "client" });
   caches.push(client, ...members);
@@ -206,7 +206,7 @@ test("namespace objects with the same name share near-cache entries, even after 
 test("100,000 dropped namespaces retain little more than near.maxMemory", () => {
   const file = new URL("../../../dist/index.js", import.meta.url).href;
   const script = `const { createCache, Embedded } = await import(${JSON.stringify(file)});
-    const cache = await createCache({ nats: new Embedded(), near: { maxMemory: "1mb" } });
+    const cache = await createCache({ coordination: new Embedded(), near: { maxMemory: "1mb" } });
     const heapBytes = () => (gc(), process.memoryUsage().heapUsed);
     const before = heapBytes();
     for (let i = 0; i < 100_000; i++) {

@@ -292,7 +292,7 @@ describe.each(entryPoints)("with $name", ({ name, cluster }) => {
 test("300 keys, namespaces, tags and values that are cut from 300 KB strings don't keep those alive", () => {
   const file = new URL("../../../dist/index.js", import.meta.url).href;
   const script = `const { createCache, Embedded } = await import(${JSON.stringify(file)});
-    const cache = await createCache({ nats: new Embedded(), near: { maxMemory: "4mb" } });
+    const cache = await createCache({ coordination: new Embedded(), near: { maxMemory: "4mb" } });
     const heapBytes = () => (gc(), process.memoryUsage().heapUsed);
     const cut = (i) => Buffer.alloc(300_000, i + "-").toString().slice(0, 40);
     const before = heapBytes();

@@ -11,9 +11,9 @@ import {
 const keys = Array.from({ length: 32 }, (_, i) => `key ${i}`);
 
 async function cluster(size: number, clientOptions: CreateCacheOptions<unknown> = {}, partitions = 8) {
-  const nats = new Embedded();
+  const coordination = new Embedded();
   const open = async (options: CreateCacheOptions<unknown>): Promise<Cache> => {
-    const cache = await createCache({ nats, partitions, ...options });
+    const cache = await createCache({ coordination, partitions, ...options });
     onTestFinished(() => kill(cache));
     return cache;
   };

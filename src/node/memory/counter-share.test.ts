@@ -34,7 +34,11 @@ async function start(
 }
 
 async function open(options: CreateCacheOptions<unknown>): Promise<Cache> {
-  const cache = await createCache({ ...base, ...options });
+  const cache = await createCache({
+    partitions: base.partitions,
+    maxMemory: base.maxMemoryBytes,
+    ...options,
+  });
   onTestFinished(() => cache.close());
   return cache;
 }
@@ -116,7 +120,7 @@ test("a flood in one partition spares the counters of the others", async () => {
 
 test("a small node has the owners of its replicas evict counters", async () => {
   const coordination = new Embedded();
-  const large = await open({ coordination, maxMemoryBytes: 64 * mib });
+  const large = await open({ coordination, maxMemory: 64 * mib });
   const small = await open({ coordination });
   await small.node.whenReady();
   await flood(large);

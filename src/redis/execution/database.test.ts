@@ -26,7 +26,12 @@ afterEach(async () => {
 });
 
 async function start(redis: Partial<RedisOptions> = {}, options: Partial<CreateCacheOptions<string>> = {}) {
-  const cache = await createCache<string>({ nats: new Embedded(), node: "a", partitions: 4, ...options });
+  const cache = await createCache<string>({
+    coordination: new Embedded(),
+    node: "a",
+    partitions: 4,
+    ...options,
+  });
   await cache.node.whenReady();
   const shared = { host: "127.0.0.1", port: 0, service: cache.node, log, runtime };
   const server = await startRedis({ ...shared, ring: () => cache.node.ring, ...redis });

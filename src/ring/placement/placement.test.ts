@@ -111,11 +111,11 @@ test.each<[string, string, Partial<Member>]>([
 });
 
 test("the option machine overrides the advertised address", async () => {
-  const nats = new Embedded();
+  const coordination = new Embedded();
   for (const node of ["a0", "a1", "b2", "b3"]) {
-    const ring = await joinRing({ nats, node, machine: node[0]!, partitions: 16 });
+    const ring = await joinRing({ coordination, node, machine: node[0]!, partitions: 16 });
     onTestFinished(() => ring.stop());
     expect(new Set(ring.map.assignments.map(lettersOf))).toEqual(new Set([node < "b" ? 1 : 2]));
   }
-  await expect(joinRing({ nats, machine: "a b" })).rejects.toMatchObject({ code: "OPTION_INVALID" });
+  await expect(joinRing({ coordination, machine: "a b" })).rejects.toMatchObject({ code: "OPTION_INVALID" });
 });

@@ -416,7 +416,7 @@ test("the defaults of the server and the library follow the limit of a parent cg
 
   const application = `
     import { createCache } from "${new URL("../../../dist/index.js", import.meta.url).href}";
-    const cache = await createCache({ nats: "${nats.url}", node: "application" });
+    const cache = await createCache({ coordination: "${nats.url}", node: "application" });
     console.log(/^ringcache_memory_limit_bytes\\S* (\\d+)/m.exec(await cache.node.metrics())[1]);
     await cache.close();`;
   const args = [preload, "--input-type=module", "--eval", application];

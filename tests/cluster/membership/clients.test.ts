@@ -50,7 +50,7 @@ afterAll(async () => {
 });
 
 const options = (): CreateCacheOptions<unknown> => ({
-  ...{ nats: nats.url, platform, role: "client", heartbeatMs: 500, leaseMs },
+  ...{ coordination: nats.url, platform, role: "client", heartbeatMs: 500, leaseMs },
 });
 
 async function client<V = unknown>(more: CreateCacheOptions<V> = {}): Promise<Cache<V>> {

@@ -42,7 +42,7 @@ async function expectConnects(options: MemberOptions, flags: readonly string[]):
     "--cluster",
     "0".repeat(16),
     "--nats",
-    String(options.nats),
+    String(options.coordination),
     ...flags,
   ]);
   expect((await recover.exited).code, recover.stderr).toBe(0);
@@ -51,7 +51,7 @@ async function expectConnects(options: MemberOptions, flags: readonly string[]):
 test("a certificate with an IP SAN is accepted, also after a reconnect", async () => {
   const { cert, key, ca } = await certificateFor("127.0.0.1");
   const server = await serve(`tls { cert_file: "${cert}", key_file: "${key}" }`);
-  const options = { nats: `tls://127.0.0.1:${server.port}`, natsFiles: { ca } };
+  const options = { coordination: `tls://127.0.0.1:${server.port}`, natsFiles: { ca } };
   await expectConnects(options, ["--nats-ca", ca]);
   const info = vi.fn();
   const cache = await createCache({ ...options, platform: "other", log: { ...silentLog, info } });
@@ -65,7 +65,7 @@ test("a certificate with an IP SAN is accepted, also after a reconnect", async (
 test("a certificate for another IP address is refused", async () => {
   const { cert, key, ca } = await certificateFor("127.0.0.2");
   const { port } = await serve(`tls { cert_file: "${cert}", key_file: "${key}" }`);
-  await expect(createCache({ nats: `tls://127.0.0.1:${port}`, natsFiles: { ca } })).rejects.toThrow(
+  await expect(createCache({ coordination: `tls://127.0.0.1:${port}`, natsFiles: { ca } })).rejects.toThrow(
     "doesn't match the host",
   );
 });
@@ -83,8 +83,8 @@ test("TLS can start before the greeting", async () => {
   onTestFinished(() => void proxy.close());
   const nats = `tls://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
   const options = { natsFiles: { ca: files.ca }, natsTlsFirst: true };
-  await expectConnects({ ...options, nats }, ["--nats-ca", files.ca, "--nats-tls-first"]);
-  await expect(createCache({ ...options, nats: `tls://127.0.0.1:${port}` })).rejects.toThrow(
+  await expectConnects({ ...options, coordination: nats }, ["--nats-ca", files.ca, "--nats-tls-first"]);
+  await expect(createCache({ ...options, coordination: `tls://127.0.0.1:${port}` })).rejects.toThrow(
     "handshake_first",
   );
 });
@@ -98,15 +98,17 @@ test("a JetStream domain is reached through a leaf node", async () => {
       await connectNats({ url: leaf.url, domain: "hub", runtime: systemRuntime, log: silentLog })
     ).close();
   }, 20_000);
-  await expect(createCache({ nats: leaf.url, natsDomain: "other" })).rejects.toThrow('domain "other"');
-  await expectConnects({ nats: leaf.url, natsDomain: "hub" }, ["--nats-domain", "hub"]);
+  await expect(createCache({ coordination: leaf.url, natsDomain: "other" })).rejects.toThrow(
+    'domain "other"',
+  );
+  await expectConnects({ coordination: leaf.url, natsDomain: "hub" }, ["--nats-domain", "hub"]);
 });
 
 test("a user who may not subscribe to _INBOX connects with an inbox prefix", async () => {
   const { port } = await serve(
     'authorization { users: [{ user: a, password: b, permissions: { subscribe: ["mine.>", "ringcache.>"] } }] }',
   );
-  await expectConnects({ nats: `nats://a:b@127.0.0.1:${port}`, natsInboxPrefix: "mine" }, [
+  await expectConnects({ coordination: `nats://a:b@127.0.0.1:${port}`, natsInboxPrefix: "mine" }, [
     "--nats-inbox-prefix",
     "mine",
   ]);

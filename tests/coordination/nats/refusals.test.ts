@@ -90,7 +90,7 @@ async function refusals(
 ): Promise<Record<string, string>> {
   const refused = async (platform: string): Promise<[string, string]> => {
     try {
-      await (await createCache({ node: "node-1", platform, nats: url(platform) })).close();
+      await (await createCache({ node: "node-1", platform, coordination: url(platform) })).close();
     } catch (error) {
       expect([platform, error]).toEqual([
         platform,
@@ -117,7 +117,11 @@ test("account limits and missing permissions fail the start immediately and are 
     no_watch: 'publish to "$JS.API.CONSUMER.CREATE.KV_no_watch-',
     no_inbox: 'subscribe to "_INBOX.',
   };
-  const first = await createCache({ node: "node-0", platform: "one_consumer", nats: urlOf("one_consumer") });
+  const first = await createCache({
+    node: "node-0",
+    platform: "one_consumer",
+    coordination: urlOf("one_consumer"),
+  });
   const said = await refusals(Object.keys(expected), urlOf);
   await first.close();
   for (const [user, words] of Object.entries(expected)) expect(said[user]).toContain(words);
@@ -320,12 +324,12 @@ test("a failed library start leaves no handle that keeps the process alive", asy
   await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
   const { port } = silent.address() as AddressInfo;
   // This cache uses up the account's only consumer.
-  const first = await createCache({ node: "first", platform: "left", nats: urlOf("one_consumer") });
-  const unanswered = { nats: urlOf("one_consumer"), startTimeoutMs: 2_000 };
+  const first = await createCache({ node: "first", platform: "left", coordination: urlOf("one_consumer") });
+  const unanswered = { coordination: urlOf("one_consumer"), startTimeoutMs: 2_000 };
   const cases = [
-    [{ nats: urlOf("one_stream") }, "COORDINATION_REFUSED"],
-    [{ nats: urlOf("no_watch") }, "COORDINATION_REFUSED"],
-    [{ nats: `nats://127.0.0.1:${port}` }, "COORDINATION_UNAVAILABLE"],
+    [{ coordination: urlOf("one_stream") }, "COORDINATION_REFUSED"],
+    [{ coordination: urlOf("no_watch") }, "COORDINATION_REFUSED"],
+    [{ coordination: `nats://127.0.0.1:${port}` }, "COORDINATION_UNAVAILABLE"],
     [unanswered, "DEADLINE_EXCEEDED"],
   ] as const;
   const script = fileURLToPath(new URL("refused-child.mjs", import.meta.url));

@@ -46,7 +46,7 @@ async function expectAuthenticates(
     const node = await cluster.spawn("node-1", { args }).serving();
     const cache = await createCache({
       node: "app",
-      nats: url,
+      coordination: url,
       natsFiles: files,
       platform: "cache-platform",
       partitions: 4,

@@ -28,7 +28,7 @@ let client: Application;
 let url: string;
 
 function application(options: Record<string, unknown>, library?: string): Promise<Application> {
-  return cluster.add(new Application({ nats: nats.url, ...options }, library)).run();
+  return cluster.add(new Application({ coordination: nats.url, ...options }, library)).run();
 }
 
 function dashboard(...args: string[]): Dashboard {
@@ -115,8 +115,6 @@ test("the dashboard sums the SQL statements of createCache and sharedCache, and 
     partitions: 8,
     role: "client",
     entryPoint: "sharedCache",
-    nats: undefined,
-    coordination: nats.url,
   });
   for (const one of [direct, shared]) await one.run((cache) => cache.get("k"));
   const address = await dashboard("--platform", "sql").url();

@@ -206,7 +206,7 @@ test("the page fails over to another node when the one that served it is killed,
 test("the dashboard shows hit ratios by namespace and the hottest keys", async () => {
   const platform = "shop";
   const endpoint = await cluster.start("edge", { args: ["--platform", platform, "--max-memory", "64mb"] });
-  const cache = await createCache({ nats: nats.url, platform, node: "web-1", maxMemory: "64mb" });
+  const cache = await createCache({ coordination: nats.url, platform, node: "web-1", maxMemory: "64mb" });
   const users = cache.namespace<string>("users");
   await users.set("1", "Alice");
   // Enough reads that neither rounded rates nor a sample taken between them change the ratio.
@@ -227,7 +227,7 @@ test("the dashboard shows hit ratios by namespace and the hottest keys", async (
 test("the dashboard and the metrics show a backed cache's unsaved entries, their age and the last error as text", async () => {
   const platform = "carts";
   const endpoint = await cluster.start("carts", { args: ["--platform", platform, "--max-memory", "64mb"] });
-  const cache = await createCache({ nats: nats.url, platform, role: "client" });
+  const cache = await createCache({ coordination: nats.url, platform, role: "client" });
   let error: Error | undefined = new Error("<b>no</b>");
   const carts = backedCache(cache, "carts", {
     load: () => new Map(),

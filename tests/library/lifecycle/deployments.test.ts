@@ -142,7 +142,7 @@ test("a Nitro server that has had no request takes over the entries of the one i
       ["env", "HOST=127.0.0.1", `PORT=${await freePort()}`],
     );
   const old = await start();
-  const observer = await createCache({ nats: nats.url, role: "client" });
+  const observer = await createCache({ coordination: nats.url, role: "client" });
   onTestFinished(() => observer.close());
   const values = await onceCached(() => old.ask(""));
   // The storage driver and the route's `sharedCache` use one node.

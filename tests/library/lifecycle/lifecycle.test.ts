@@ -21,7 +21,7 @@ test.each([
   ["a slow listener that still uses the cache", "graceful", "SIGINT", 1, { code: 0, signal: null }],
 ] as const)("a process with %s hands over before it ends", async (_, shutdown, signal, caches, exit) => {
   // Without replicas, only a handover keeps the entries.
-  const options = { nats: (await ownNats()).url, backups: 0 };
+  const options = { coordination: (await ownNats()).url, backups: 0 };
   const old = await startApp({ ...options, shutdown, caches });
   await old.ask("fill");
   const next = await startApp(options);
@@ -32,7 +32,7 @@ test.each([
 });
 
 test("the last processes of a cluster end together, without waiting for a successor", async () => {
-  const options = { nats: (await ownNats()).url, drainTimeoutMs: 3_600_000 };
+  const options = { coordination: (await ownNats()).url, drainTimeoutMs: 3_600_000 };
   const apps = [await startApp(options), await startApp(options)];
   for (const { program } of apps) program.signal("SIGTERM");
   for (const { program } of apps) expect((await program.exited).signal).toBe("SIGTERM");
@@ -40,7 +40,7 @@ test("the last processes of a cluster end together, without waiting for a succes
 
 test("without NATS a process doesn't wait for a handover that can't happen", async () => {
   const nats = await ownNats();
-  const options = { nats: nats.url, drainTimeoutMs: 3_600_000 };
+  const options = { coordination: nats.url, drainTimeoutMs: 3_600_000 };
   const [{ program }] = [await startApp(options), await startApp(options)];
   await nats.kill();
   program.signal("SIGTERM");
@@ -53,9 +53,9 @@ test("a mount that was never used doesn't keep the process alive after its serve
     import { createCache } from "ringcache";
     import driver from "ringcache/unstorage";
     const nats = ${JSON.stringify((await ownNats()).url)};
-    driver({ nats });
+    driver({ coordination: nats });
     const server = createServer(() => {}).listen(0, "127.0.0.1");
-    const observer = await createCache({ nats, role: "client" });
+    const observer = await createCache({ coordination: nats, role: "client" });
     await observer.node.ring.waitForNodes(1);
     await observer.close();
     server.close();`;
@@ -69,7 +69,7 @@ test("a mount that was never used doesn't keep the process alive after its serve
 });
 
 test("a node:cluster worker reports that it is ready, and can then replace the old one", async () => {
-  const options = { nats: (await ownNats()).url };
+  const options = { coordination: (await ownNats()).url };
   const old = await startApp(options);
   await old.ask("fill");
   cluster.setupPrimary({
@@ -93,9 +93,9 @@ test("an application that starts while the only server restarts doesn't take the
   const data = mkdtempSync(join(tmpdir(), "ringcache-server-"));
   onTestFinished(() => servers.end().then(() => rmSync(data, { recursive: true })));
   const server = await servers.start("node-1", { args: ["--data", data] });
-  await (await startApp({ nats: nats.url, role: "client" })).ask("fill");
+  await (await startApp({ coordination: nats.url, role: "client" })).ask("fill");
   await server.terminate();
-  const cache = await createCache({ nats: nats.url });
+  const cache = await createCache({ coordination: nats.url });
   onTestFinished(() => cache.close());
   await servers.start("node-1", { args: ["--data", data] });
   expect((await cache.getMany(Array.from({ length: 1_000 }, (_, i) => `key ${i}`))).size).toBe(1_000);
@@ -105,7 +105,7 @@ test("with a background join an application starts while NATS is down, falls bac
   const nats = await ownNats();
   await nats.terminate();
   const [app, stopped] = await Promise.all(
-    [1, 2].map(() => startApp({ nats: nats.url, join: "background", requestDeadlineMs: 500 })),
+    [1, 2].map(() => startApp({ coordination: nats.url, join: "background", requestDeadlineMs: 500 })),
   );
   expect(await app!.ask("load/a")).not.toBe(await app!.ask("load/a"));
   expect(await app!.ask("get/a")).toBe("NOT_READY");
@@ -122,7 +122,12 @@ test("calls made before a background join wait for it, keep their order and are 
   await nats.terminate();
   const warnings = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   const near = { maxMemory: "1mb" };
-  const cache = await createCache({ nats: nats.url, join: "background", near, requestDeadlineMs: 60_000 });
+  const cache = await createCache({
+    coordination: nats.url,
+    join: "background",
+    near,
+    requestDeadlineMs: 60_000,
+  });
   onTestFinished(() => cache.close().then(() => warnings.mockRestore()));
   const users = cache.namespace("users");
   expect(() => cache.node).toThrow("has not joined");
@@ -157,14 +162,17 @@ test("calls made before a background join wait for it, keep their order and are 
 });
 
 test("a background join refuses invalid options at once, reports a refusal by NATS, and can be closed", async () => {
-  for (const invalid of [{ nats: "http://nats" }, { leaseMs: -1 }, { near: {} }, { join: "later" }]) {
+  for (const invalid of [{ coordination: "http://nats" }, { leaseMs: -1 }, { near: {} }, { join: "later" }]) {
     const created = createCache({ join: "background", ...(invalid as object) });
     await expect(created).rejects.toMatchObject({ code: "OPTION_INVALID" });
   }
   const nats = await startNatsServer({ args: ["--user", "ops", "--pass", "right"] });
   const warnings = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   onTestFinished(() => nats.stop().then(() => warnings.mockRestore()));
-  const cache = await createCache({ nats: `nats://ops:wrong@127.0.0.1:${nats.port}`, join: "background" });
+  const cache = await createCache({
+    coordination: `nats://ops:wrong@127.0.0.1:${nats.port}`,
+    join: "background",
+  });
   await expect(cache.whenJoined()).rejects.toMatchObject({ code: "COORDINATION_REFUSED" });
   await expect(cache.get("a")).rejects.toMatchObject({ code: "COORDINATION_REFUSED" });
   expect(await cache.getOrSet("a", () => 1)).toBe(1);
@@ -174,7 +182,7 @@ test("a background join refuses invalid options at once, reports a refusal by NA
   // A client waits for a member, which never comes.
   const url = `nats://ops:right@127.0.0.1:${nats.port}`;
   const client = await createCache({
-    nats: url,
+    coordination: url,
     join: "background",
     role: "client",
     startTimeoutMs: 3_600_000,

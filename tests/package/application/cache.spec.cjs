@@ -7,8 +7,8 @@ test.each(Object.keys(require("ringcache/package.json").exports))("entry point %
 });
 
 test.each([
-  ["Embedded", { nats: new Embedded() }],
-  ["NATS", { nats: process.env.NATS_URL }],
+  ["Embedded", { coordination: new Embedded() }],
+  ["NATS", { coordination: process.env.NATS_URL }],
   ["PostgreSQL", { coordination: process.env.DATABASE_URL }],
 ])(
   "two nodes share entries through %s",
@@ -28,7 +28,12 @@ test.each([
 
 test("a data folder is created and reopened", async () => {
   const open = () =>
-    createCache({ nats: new Embedded(), node: "one", partitions: 8, data: { dir: join(__dirname, "data") } });
+    createCache({
+      coordination: new Embedded(),
+      node: "one",
+      partitions: 8,
+      data: { dir: join(__dirname, "data") },
+    });
   const first = await open();
   await first.set("user", { name: "Alice" });
   await first.close();

@@ -10,10 +10,10 @@ for (const [one, other] of [
   [imported, required],
   [required, imported],
 ]) {
-  const nats = new one.Embedded();
-  assert.ok(nats instanceof other.Embedded);
-  const first = await one.createCache({ nats, node: "first", partitions: 8 });
-  const second = await other.createCache({ nats, node: "second", partitions: 8 });
+  const coordination = new one.Embedded();
+  assert.ok(coordination instanceof other.Embedded);
+  const first = await one.createCache({ coordination, node: "first", partitions: 8 });
+  const second = await other.createCache({ coordination, node: "second", partitions: 8 });
   await first.set("key", "value");
   await first.close();
   assert.equal(await second.get("key"), "value");
@@ -23,7 +23,8 @@ for (const [one, other] of [
   assert.ok(error instanceof one.RingcacheError);
   assert.ok(!(error instanceof Subclass));
   assert.ok(new Subclass("KEY_MISSING", "") instanceof Subclass);
-  for (const value of [new Error(), nats, null, "text"]) assert.ok(!(value instanceof one.RingcacheError));
+  for (const value of [new Error(), coordination, null, "text"])
+    assert.ok(!(value instanceof one.RingcacheError));
   await second.close();
 }
 console.log(new Set([imported.createCache, required.createCache]).size);

@@ -266,7 +266,7 @@ describe("while the cluster changes", () => {
 
   test("sidecars exchange messages and keyspace notifications through members without a Redis port", async () => {
     cluster = newCluster("--role", "client", "--notify", "KEA");
-    const options = { nats: nats.url, platform: `pubsub-${clusters}` };
+    const options = { coordination: nats.url, platform: `pubsub-${clusters}` };
     const member = await cluster.add(new LibraryProcess({ kind: "cache", options })).ready();
     const [one, two] = await Promise.all([cluster.start("sidecar-1"), cluster.start("sidecar-2")]);
     const subscriber = await clients.subscribe(redisPort(two), "news");

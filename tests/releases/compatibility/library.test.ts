@@ -10,7 +10,11 @@ const once = (pattern?: RegExp): unknown[] => (pattern ? [expect.stringMatching(
 let cache: Cache<number>;
 
 beforeAll(async () => {
-  cache = await createCache<number>({ nats: new Embedded(), partitions: 4, defaults: { ttl: "10m" } });
+  cache = await createCache<number>({
+    coordination: new Embedded(),
+    partitions: 4,
+    defaults: { ttl: "10m" },
+  });
 });
 beforeEach(() => void emitWarning.mockClear());
 afterAll(async () => {
@@ -19,7 +23,7 @@ afterAll(async () => {
 });
 
 async function open(options: CreateCacheOptions<unknown>): Promise<Cache> {
-  const opened = await createCache(Object.assign(options, { nats: new Embedded(), partitions: 4 }));
+  const opened = await createCache(Object.assign(options, { coordination: new Embedded(), partitions: 4 }));
   onTestFinished(() => opened.close());
   return opened;
 }
@@ -92,7 +96,7 @@ test("createCache reads a class instance, and maxMemoryBytes sets the memory lim
 test("joinRing accepts the options of 0.1.0", async () => {
   const nats = new Embedded();
   const ring = await joinRing({
-    nats,
+    coordination: nats,
     advertiseRedis: "127.0.0.1:1",
     maxMemoryBytes: 0,
     eviction: "lru",

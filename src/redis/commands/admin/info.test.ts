@@ -45,7 +45,11 @@ test("peak memory outlasts a deletion", async () => {
 
 test("a data folder is reported as an append-only file", async () => {
   const dir = await mkdtemp(join(tmpdir(), "ringcache-info-"));
-  const cache = await createCache({ nats: new Embedded(), partitions: 2, data: { dir, fsync: "always" } });
+  const cache = await createCache({
+    coordination: new Embedded(),
+    partitions: 2,
+    data: { dir, fsync: "always" },
+  });
   const { node } = cache;
   const { port, close } = await startRedis({
     host: "127.0.0.1",

@@ -61,7 +61,7 @@ test("the slow log is bounded and includes operations from other APIs", async ()
 });
 
 test("library calls are logged by their method's name", async () => {
-  const cache = await createCache({ nats: new Embedded(), slowLogThresholdMs: 0 });
+  const cache = await createCache({ coordination: new Embedded(), slowLogThresholdMs: 0 });
   onTestFinished(() => cache.close());
   await cache.set("a", 1, { tags: ["t"] });
   await cache.getMany(["b", "c"]);
