@@ -5,7 +5,6 @@
 
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
-import { Feature, supports } from "../config/features.ts";
 import { livingMembers, type PartitionMap } from "../ring/partition-map/partition-map.ts";
 import type { Ring } from "../ring/ring.ts";
 import type { Log } from "../telemetry/log.ts";
@@ -18,7 +17,7 @@ import { countUnderReplicated, mapEvents, type NewEvent, redundancyEvents } from
 import { clientReport, mapChange, mapReport } from "./map-report.ts";
 import { type NamespaceReport, namespaceReport, type UsageAnswer } from "./namespace-report.ts";
 import { nodesOf, poll } from "./poll.ts";
-import { busiestStatements, type QueryAnswer, queryAnswer, queryWarningsAnswer } from "./query-report.ts";
+import { type QueryAnswer, queryAnswer, queryWarningsAnswer } from "./query-report.ts";
 import type {
   ClusterEvent,
   ClusterReport,
@@ -62,19 +61,19 @@ export interface ClusterViewOptions {
 interface SampleRequest {
   readonly since: number;
   readonly history: boolean;
-  /** Asks for the figures of all namespaces. Releases before 0.4.0 ignore it. */
+  /** Asks for the figures of all namespaces. */
   readonly usage?: boolean;
-  /** Asks for the statements of attached query caches. Sent with `Feature.statementReports`. */
-  readonly statements?: boolean;
-  /** Asks for the query caches' warnings, and with `usage` for all their figures. Sent with `Feature.queryReports`. */
+  /** Asks for the query caches' warnings, and with `usage` for all their figures. */
   readonly queries?: boolean;
-  /** Asks for the avoided time and the costs among those figures. Sent with `Feature.queryCosts`. */
+  /** Without it, a node of 0.9.0 leaves the avoided time and the costs out of those figures. */
   readonly costs?: boolean;
-  /** Asks for the current warnings. Releases before 0.4.0 ignore it. */
+  /** Asks for the current warnings. */
   readonly standing?: boolean;
 }
 
 interface SampleAnswer extends UsageAnswer, HealthAnswer {
+  /** Up to a second old, and absent while the node starts. */
+  readonly sample?: NodeSample;
   readonly history?: SampleHistory;
   /** The node's local events. */
   readonly events: readonly ClusterEvent[];
@@ -150,7 +149,7 @@ export class ClusterView {
     });
     ring.on("fenced", () => this.#recordEvents([{ kind: "fenced", node: ring.nodeId }], true));
     ring.handle<SampleRequest, SampleAnswer>(sampleMethod, (request) =>
-      request.statements || request.queries
+      request.queries
         ? options.queryCaches().then((all) => ({ ...this.#answer(request), ...queryPartOf(request, all) }))
         : this.#answer(request),
     );
@@ -173,9 +172,8 @@ export class ClusterView {
       since: Number.MAX_SAFE_INTEGER,
       history: false,
       usage: true,
-      ...(supports(ring.featureLevel, Feature.statementReports) && { statements: true }),
-      ...(supports(ring.featureLevel, Feature.queryReports) && { queries: true }),
-      ...(supports(ring.featureLevel, Feature.queryCosts) && { costs: true }),
+      queries: true,
+      costs: true,
     };
     this.#summing ??= poll<SampleAnswer>(ring, { method: sampleMethod, payload }, nodesOf(ring)).then(
       (answers) => {
@@ -193,7 +191,7 @@ export class ClusterView {
       since: Number.MAX_SAFE_INTEGER,
       history: false,
       standing: true,
-      ...(supports(ring.featureLevel, Feature.queryReports) && { queries: true }),
+      queries: true,
     };
     this.#collecting ??= collectWarnings(ring, { method: sampleMethod, payload }).then((warnings) => {
       this.#collecting = undefined;
@@ -423,12 +421,8 @@ export class ClusterView {
   }
 }
 
-function queryPartOf(
-  { queries, usage, costs }: SampleRequest,
-  statuses: readonly QueryCacheStatus[],
-): QueryAnswer {
-  if (queries) return usage ? queryAnswer(statuses, costs === true) : queryWarningsAnswer(statuses);
-  return { statements: busiestStatements(statuses).map(({ misses: _, ...statement }) => statement) };
+function queryPartOf({ usage }: SampleRequest, statuses: readonly QueryCacheStatus[]): QueryAnswer {
+  return usage ? queryAnswer(statuses) : queryWarningsAnswer(statuses);
 }
 
 function withoutId({ id: _, at_ms: __, ...newEvent }: ClusterEvent): NewEvent {

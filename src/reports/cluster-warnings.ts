@@ -13,9 +13,7 @@ export interface QueryWarningsAnswer {
 }
 
 export interface HealthAnswer extends QueryWarningsAnswer {
-  /** Up to a second old, and absent while the node starts. */
-  readonly sample?: NodeSample;
-  /** Current. Absent from releases before 0.4.0. */
+  /** Present if the request asks for it. */
   readonly standing?: Health;
 }
 
@@ -34,7 +32,7 @@ export async function collectWarnings(ring: Ring, question: Question): Promise<s
   );
   const answers = [...first.answers, ...lateAnswers];
   const silent = ring.map.members.filter(({ id, dead }) => dead !== "" || missing.includes(id));
-  const reported = answers.map(([node, { standing: health, sample }]) => [node, health ?? sample] as const);
+  const reported = answers.map(([node, { standing }]) => [node, standing] as const);
   return [
     ...silent.map(({ id, dead }) => (dead === "" ? `${id} doesn't answer ${ring.nodeId}` : `${id} is down`)),
     ...mergeWarnings(new Map(reported)),

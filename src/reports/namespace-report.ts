@@ -5,7 +5,6 @@ import type { StatementStatus } from "../telemetry/metrics/query-metrics.ts";
 import { figuresOf, type NamespaceUsage } from "./namespace-rates.ts";
 import type { Poll } from "./poll.ts";
 import { busiestStatements, type QueryAnswer, type QueryReport, queryReport } from "./query-report.ts";
-import type { NamespaceSample, NodeSample } from "./report.ts";
 
 /** Each process limits its own namespaces, but different processes may use different names. */
 const listedMax = 256;
@@ -16,7 +15,7 @@ export interface NamespaceReport {
   readonly namespaces: readonly NamespaceUsage[];
   /** Nodes that did not reply, and are excluded from the figures. */
   readonly missing_nodes: readonly string[];
-  /** Nodes of older releases. They report only the rates of reads, hits and loads, for their ten busiest namespaces. */
+  /** Always empty. */
   readonly partial_nodes: readonly string[];
   /** Absent if no query cache is attached or has a warning. */
   readonly queries?: QueryReport;
@@ -25,15 +24,12 @@ export interface NamespaceReport {
 }
 
 export interface UsageAnswer extends QueryAnswer {
-  readonly sample?: NodeSample;
-  /** Absent before 0.4.0. */
+  /** Present if the request asks for it. */
   readonly usage?: readonly NamespaceUsage[];
 }
 
 export function namespaceReport({ answers, missing }: Poll<UsageAnswer>): NamespaceReport {
-  const all = [...answers.values()].flatMap(
-    ({ usage, sample }) => usage ?? sample?.namespaces?.map(usageOfSample) ?? [],
-  );
+  const all = [...answers.values()].flatMap(({ usage = [] }) => usage);
   const busiestFirst = summed(all).sort((a, b) => b.total.reads - a.total.reads);
   const bounded = summed(
     busiestFirst.map((usage, i) => (i < listedMax ? usage : { ...usage, namespace: otherNamespaces })),
@@ -43,7 +39,7 @@ export function namespaceReport({ answers, missing }: Poll<UsageAnswer>): Namesp
   return {
     namespaces: bounded.sort((a, b) => (a.namespace < b.namespace ? -1 : 1)),
     missing_nodes: missing,
-    partial_nodes: [...answers].filter(([, { usage }]) => usage === undefined).map(([node]) => node),
+    partial_nodes: [],
     ...(queries !== undefined && { queries }),
     ...(statements.length > 0 && { statements }),
   };
@@ -61,10 +57,4 @@ function summed(all: readonly NamespaceUsage[]): NamespaceUsage[] {
     });
   }
   return [...sums.values()];
-}
-
-function usageOfSample(sample: NamespaceSample): NamespaceUsage {
-  const { namespace, reads_per_second: reads, hit_ratio, loads_per_second: loads } = sample;
-  const none = figuresOf(() => 0);
-  return { namespace, total: none, per_second: { ...none, reads, hits: reads * hit_ratio, loads } };
 }

@@ -1,6 +1,5 @@
 /** Asks every member and client for a report. Clients have no links to each other, so a client asks them through a member. */
-import { Feature, supports } from "../config/features.ts";
-import { aboutOf, livingMembers } from "../ring/partition-map/partition-map.ts";
+import { livingMembers } from "../ring/partition-map/partition-map.ts";
 import type { Ring } from "../ring/ring.ts";
 
 const relayMethod = "cache.pollClients";
@@ -68,11 +67,8 @@ async function askThroughMembers<T>(
   nodes: readonly string[],
   question: Question,
 ): Promise<Answers<T>> {
-  const relays = livingMembers(ring.map).filter((member) =>
-    supports(aboutOf(member).level, Feature.clientPolling),
-  );
   const answers = new Map<string, T>();
-  for (const { id } of relays.slice(0, relaysMax)) {
+  for (const { id } of livingMembers(ring.map).slice(0, relaysMax)) {
     const clients = nodes.filter((node) => !answers.has(node));
     if (clients.length === 0) break;
     const request: RelayRequest = { ...question, clients };

@@ -4,19 +4,28 @@ import type { QueryCacheStatus, TableStatus } from "../telemetry/metrics/query-m
 import { busiestStatements, queryAnswer, queryReport } from "./query-report.ts";
 
 const unattached = { database: "shop", invalidations: 0, resets: 0, bypassed_reads: 0, warnings: [] };
-const products = { table: "public.products", hits: 6, writes: 10, net_saved_ms: 70, trigger_ms: 20 };
+const products = row(70);
+
+/** The table's only costs are those of its triggers, unless it loses more. */
+function row(net_saved_ms: number, trigger_ms = 20): TableStatus {
+  const avoided_ms = Math.max(net_saved_ms + trigger_ms, 0);
+  const cost_ms = avoided_ms - net_saved_ms;
+  return { table: "public.products", hits: 6, writes: 10, net_saved_ms, trigger_ms, avoided_ms, cost_ms };
+}
 
 function attached(tables: TableStatus[], more: Partial<QueryCacheStatus> = {}): QueryCacheStatus {
   const time = { saved_ms: 100, miss_ms: 7, trigger_ms: 20, wait_ms: 3 };
-  return { ...unattached, attached: { calls: 8, hits: 6 }, time, tables, ...more };
+  const avoided = { statements: 6, database_ms: 100 };
+  const costs = { interception_ms: 7, trigger_ms: 20, signal_ms: 3, catch_up_ms: 0 };
+  return { ...unattached, attached: { calls: 8, hits: 6 }, time, avoided, costs, tables, ...more };
 }
 
 function reportOf(byNode: Record<string, QueryCacheStatus[]>) {
-  return queryReport(new Map(Object.entries(byNode).map(([node, all]) => [node, queryAnswer(all, true)])));
+  return queryReport(new Map(Object.entries(byNode).map(([node, all]) => [node, queryAnswer(all)])));
 }
 
 test("hits and times add up over processes, but writes and triggers count once per database and table", () => {
-  const younger = { ...products, writes: 5, net_saved_ms: 80, trigger_ms: 10 };
+  const younger = { ...row(80, 10), writes: 5 };
   const other = attached([products], { database: "archive" });
   expect(reportOf({ a: [attached([younger])], b: [attached([products]), other], c: [] })).toEqual({
     ...{ processes: 2, calls: 24, hits: 18, hit_rate: 0.75, net_saved_ms: 230, warnings: [] },
@@ -30,7 +39,7 @@ test("hits and times add up over processes, but writes and triggers count once p
   });
 });
 
-test("a process's advice against the query cache is shown only if the cluster's costs are higher, and is sent only on request", () => {
+test("a process's advice against the query cache is shown only if the cluster's costs are higher", () => {
   const costs = { interception_ms: 30, trigger_ms: 20, signal_ms: 2, catch_up_ms: 8 };
   const tables = [{ ...products, avoided_ms: 5, cost_ms: 25 }];
   const withAvoided = (database_ms: number, advice?: string) => [
@@ -44,7 +53,6 @@ test("a process's advice against the query cache is shown only if the cluster's 
     tables: [{ avoided_ms: 10, cost_ms: 30 }],
   });
   expect(reportOf({ ...losing, b: withAvoided(96) })!.advice).toBeUndefined();
-  expect(queryAnswer(losing.a, false)).toEqual(queryAnswer([attached([products])], false));
 });
 
 test("a process's advice against a table is shown only if the table costs the whole cluster time", () => {
@@ -53,13 +61,13 @@ test("a process's advice against a table is shown only if the table costs the wh
     installer: undefined,
     reader: { neededTables: new Set(), isUsed: false },
   }).toUnwatch(products.table);
-  const writer = attached([{ ...products, hits: 0, net_saved_ms: -25, advice }]);
+  const writer = attached([{ ...row(-25), hits: 0, advice }]);
   const adviceWith = (reader: TableStatus) =>
     reportOf({ a: [writer], b: [attached([reader])] })!.tables[0]!.advice;
   expect(adviceWith(products)).toBeUndefined();
-  expect(adviceWith({ ...products, net_saved_ms: 1 })).toBe(advice);
-  expect(adviceWith({ ...products, net_saved_ms: 50, advice: "watch `slug`" })).toBe("watch `slug`");
-  const costly = attached([{ ...products, net_saved_ms: -1, advice: "watch `slug`" }]);
+  expect(adviceWith(row(1))).toBe(advice);
+  expect(adviceWith({ ...row(50), advice: "watch `slug`" })).toBe("watch `slug`");
+  const costly = attached([{ ...row(-1), advice: "watch `slug`" }]);
   expect(reportOf({ a: [costly], b: [attached([products])] })!.tables[0]!.advice).toBe("watch `slug`");
 });
 

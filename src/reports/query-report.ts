@@ -57,23 +57,22 @@ export function queryWarningsAnswer(statuses: readonly QueryCacheStatus[]): Quer
   return { queryWarnings: [...all.slice(0, warningsMax), ...more] };
 }
 
-/** A process's answer to a request for figures. See `Feature.queryCosts`. */
-export function queryAnswer(statuses: readonly QueryCacheStatus[], withCosts: boolean): QueryAnswer {
+/** A process's answer to a request for figures. */
+export function queryAnswer(statuses: readonly QueryCacheStatus[]): QueryAnswer {
   return {
     ...queryWarningsAnswer(statuses),
     statements: busiestStatements(statuses),
     queryCaches: statuses
       .filter(({ attached }) => attached !== undefined)
-      .map(({ database, attached, time, tables, avoided, costs, advice }) =>
-        withCosts
-          ? { database, attached, time, tables, avoided, costs, advice }
-          : {
-              database,
-              attached,
-              time,
-              tables: tables?.map(({ avoided_ms: _, cost_ms: __, ...row }) => row),
-            },
-      ),
+      .map(({ database, attached, time, tables, avoided, costs, advice }) => ({
+        database,
+        attached,
+        time,
+        tables,
+        avoided,
+        costs,
+        advice,
+      })),
   };
 }
 
@@ -83,7 +82,9 @@ export function queryReport(answers: ReadonlyMap<string, QueryAnswer>): QueryRep
   const caches = byProcess.flat();
   const warnings = mergeQueryWarnings(answers);
   if (caches.length + warnings.length === 0) return undefined;
-  const rows = caches.flatMap(({ database, tables = [] }) => tables.map((row) => reportOf(database, row)));
+  const rows = caches.flatMap(({ database, tables = [] }) =>
+    tables.map((row) => ({ database, avoided_ms: 0, cost_ms: 0, ...row })),
+  );
   const tables = grouped(rows, ({ database, table }) => `${database} ${table}`).map(mergedTable);
   const calls = sum(caches, ({ attached }) => attached?.calls);
   const hits = sum(caches, ({ attached }) => attached?.hits);
@@ -102,15 +103,14 @@ export function queryReport(answers: ReadonlyMap<string, QueryAnswer>): QueryRep
     ),
     wait_ms: sum(caches, ({ time }) => time?.wait_ms),
   };
-  // An answer without costs has only the terms of `time`.
   const avoided = {
     statements: hits,
-    database_ms: sum(caches, (each) => each.avoided?.database_ms ?? each.time?.saved_ms),
+    database_ms: sum(caches, (each) => each.avoided?.database_ms),
   };
   const costs = {
-    interception_ms: sum(caches, (each) => each.costs?.interception_ms ?? each.time?.miss_ms),
+    interception_ms: sum(caches, (each) => each.costs?.interception_ms),
     trigger_ms: time.trigger_ms,
-    signal_ms: sum(caches, (each) => each.costs?.signal_ms ?? each.time?.wait_ms),
+    signal_ms: sum(caches, (each) => each.costs?.signal_ms),
     catch_up_ms: sum(caches, (each) => each.costs?.catch_up_ms),
   };
   const advice =
@@ -133,12 +133,6 @@ export function queryReport(answers: ReadonlyMap<string, QueryAnswer>): QueryRep
     warnings,
     tables: tables.slice(0, tablesMax),
   };
-}
-
-/** A row without costs has only their balance. */
-function reportOf(database: string, row: TableStatus): TableReport {
-  const ownMs = row.net_saved_ms + row.trigger_ms;
-  return { database, avoided_ms: Math.max(0, ownMs), cost_ms: Math.max(0, -ownMs) + row.trigger_ms, ...row };
 }
 
 /** Every process reads the same writes from the change log, so they and their triggers count only once. */

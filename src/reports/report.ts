@@ -9,10 +9,10 @@ export interface NodeSample {
   readonly at_ms: number;
   /** Completed operations of the node's clients, whichever node executed them. Null if they are not counted. */
   readonly operations_per_second: number | null;
-  /** Operations that it executed as the owner, whichever node received them. Absent without `Feature.executedCounts`. */
-  readonly executed_per_second?: number | null;
-  /** Failed operations of its clients. Absent without `Feature.executedCounts`. */
-  readonly errors_per_second?: number | null;
+  /** Operations that it executed as the owner, whichever node received them. */
+  readonly executed_per_second: number | null;
+  /** Failed operations of its clients. */
+  readonly errors_per_second: number | null;
   /** The hit ratio of the reads that the node served, from 0 to 1. Null if there were none. */
   readonly hit_ratio: number | null;
   /** The latency of its clients' operations, from request to reply. Null if there were none. */
@@ -32,8 +32,8 @@ export interface NodeSample {
   readonly uptime_seconds: number;
   /** The state of the connection to the coordination store: see {@link StatusReport.coordination}. */
   readonly coordination: string;
-  /** Persistent problems, one sentence each. Absent in samples of older releases. */
-  readonly warnings?: readonly string[];
+  /** Persistent problems, one sentence each. */
+  readonly warnings: readonly string[];
   /** The library's most read namespaces. Absent if none was read recently. */
   readonly namespaces?: readonly NamespaceSample[];
   /** The most requested keys that the node serves. Absent if none stands out. */
@@ -98,10 +98,9 @@ export interface SampleHistory {
   readonly latency_p50_seconds: readonly (number | null)[];
   readonly latency_p99_seconds: readonly (number | null)[];
   readonly memory_bytes: readonly (number | null)[];
-  /** This column and the next two are absent without `Feature.executedCounts`. */
-  readonly executed_per_second?: readonly (number | null)[];
-  readonly errors_per_second?: readonly (number | null)[];
-  readonly evicted_per_second?: readonly (number | null)[];
+  readonly executed_per_second: readonly (number | null)[];
+  readonly errors_per_second: readonly (number | null)[];
+  readonly evicted_per_second: readonly (number | null)[];
 }
 
 export const eventKinds = [
@@ -149,8 +148,7 @@ export type MemberReport = Omit<StatusReport["members"][number], "partitions" | 
 export interface MapReport {
   readonly epoch: number;
   readonly coordinator: string;
-  /** Absent from reports of the first releases. */
-  readonly feature_level?: number;
+  readonly feature_level: number;
   readonly members: readonly MemberReport[];
   readonly owners: readonly number[];
   readonly backups: readonly (readonly number[])[];
@@ -167,7 +165,7 @@ export interface MapChange {
   /** The epoch of the map that this change applies to. It is invalid for any other. */
   readonly previous: number;
   readonly coordinator: string;
-  readonly feature_level?: number;
+  readonly feature_level: number;
   readonly members: readonly MemberReport[];
   /** The changed assignments. */
   readonly rows: readonly AssignmentReport[];
@@ -196,7 +194,7 @@ export interface ClusterReport {
   readonly backup_count: number;
   readonly table: MapReport;
   /** See {@link StatusReport.clients}. */
-  readonly clients?: readonly ClientReport[];
+  readonly clients: readonly ClientReport[];
   readonly samples: Samples;
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
@@ -205,8 +203,8 @@ export interface ClusterReport {
 /** The initial state sent to a watcher. */
 export interface ClusterState extends ClusterReport {
   readonly histories: Readonly<Record<string, SampleHistory>>;
-  /** As in `GET /warnings`. Absent from releases before 0.4.0. */
-  readonly warnings?: readonly string[];
+  /** As in `GET /warnings`. */
+  readonly warnings: readonly string[];
 }
 
 export interface ClusterWatcher {
@@ -302,11 +300,11 @@ export interface StatusReport {
   readonly query_caches?: readonly QueryCacheStatus[];
   /** The process's backed caches, summed over the members that answer. Only `Cache.status` reports them, and only if there are any. */
   readonly backed_caches?: readonly BackedCacheStatus[];
-  /** The feature level that all members support and use. Absent from reports of the first releases. */
-  readonly feature_level?: number;
+  /** The feature level that all members support and use. */
+  readonly feature_level: number;
   /** This node's Redis port; absent if it has none. */
   readonly redis_port?: number;
-  /** This node's eviction policy; absent from releases before 0.4.0. */
+  /** This node's eviction policy; absent if it stores no entries. */
   readonly eviction?: string;
   /** The replica count that this node is configured with. The coordinator's value is the one that applies. */
   readonly backups: number;
@@ -323,9 +321,9 @@ export interface StatusReport {
      */
     readonly dead: "" | "gone" | "silent";
     /** The member's ringcache version. */
-    readonly release?: string;
+    readonly release: string;
     /** The highest feature level that the member supports. */
-    readonly feature_level?: number;
+    readonly feature_level: number;
     /** True if it keeps its partitions on a disk; else absent. */
     readonly disk?: true;
     /** The number of partitions that the member owns. */
@@ -333,8 +331,8 @@ export interface StatusReport {
     /** The number of replicas that the member holds. */
     readonly backups: number;
   }[];
-  /** The live clients that this node knows of. Absent from reports of the first releases. */
-  readonly clients?: readonly ClientReport[];
+  /** The live clients that this node knows of. */
+  readonly clients: readonly ClientReport[];
   /** The number of partitions, keyed by how many copies they have on live nodes, including the owner's. */
   readonly copies: Readonly<Record<string, number>>;
   /**

@@ -18,7 +18,7 @@ beforeEach(() => {
       measured++;
       return {
         ...{ incarnation: "1", atMs: runtime.nowMs, operations: counters.read(), hits: 0, misses: 0 },
-        ...{ entries: 0, replicaEntries: 0, evicted: 0, memoryBytes: 0, memoryMaxBytes: 0 },
+        ...{ executed: 0, entries: 0, replicaEntries: 0, evicted: 0, memoryBytes: 0, memoryMaxBytes: 0 },
         ...{ namespaces: [], hotKeys: [], coordination: "connected", warnings: [], disk: undefined },
       };
     },

@@ -33,8 +33,8 @@ export interface HotKey {
 export interface Measures extends Counted {
   readonly namespaces: readonly NamespaceReading[];
   readonly hotKeys: readonly HotKey[];
-  /** Operations executed as the owner. Absent without `Feature.executedCounts`, where samples keep their older form. */
-  readonly executed?: number;
+  /** Operations executed as the owner. */
+  readonly executed: number;
   readonly entries: number;
   readonly replicaEntries: number;
   readonly memoryBytes: number;
@@ -104,11 +104,9 @@ export class Sampler {
       latency_p50_seconds: column("latency_p50_seconds"),
       latency_p99_seconds: column("latency_p99_seconds"),
       memory_bytes: column("memory_bytes"),
-      ...(latest?.executed_per_second !== undefined && {
-        executed_per_second: column("executed_per_second"),
-        errors_per_second: column("errors_per_second"),
-        evicted_per_second: column("evicted_per_second"),
-      }),
+      executed_per_second: column("executed_per_second"),
+      errors_per_second: column("errors_per_second"),
+      evicted_per_second: column("evicted_per_second"),
     };
   }
 
@@ -123,12 +121,8 @@ export class Sampler {
     const sample: NodeSample = {
       at_ms: Math.round(runtime.wallMs()),
       operations_per_second: rates === undefined ? null : Math.round(rates.operationsPerSecond),
-      ...(now.executed !== undefined && {
-        executed_per_second: Math.round(
-          (now.executed - (this.#before.executed ?? now.executed)) / spanSeconds,
-        ),
-        errors_per_second: rounded(rates?.failuresPerSecond, 1),
-      }),
+      executed_per_second: Math.round((now.executed - this.#before.executed) / spanSeconds),
+      errors_per_second: rounded(rates?.failuresPerSecond, 1),
       hit_ratio: rounded(rates?.hitRatio, 4),
       latency_p50_seconds: secondsOf(rates?.p50Ms),
       latency_p99_seconds: secondsOf(rates?.p99Ms),

@@ -1,5 +1,4 @@
 /** The slow logs of all members and clients, merged on request. */
-import { Feature, supports } from "../config/features.ts";
 import { keyText } from "../engine/keyspace/key-name.ts";
 import type { Ring } from "../ring/ring.ts";
 import { type SlowLog, slowEntriesMax } from "../telemetry/slow-log.ts";
@@ -51,8 +50,7 @@ export function serveSlowLog(ring: Ring, log: SlowLog): void {
 
 export async function collectSlowLogs(ring: Ring, { thresholdMs }: SlowLog): Promise<SlowLogReport> {
   const nodes = nodesOf(ring);
-  const asked = supports(ring.featureLevel, Feature.clusterSlowLog) ? nodes : [ring.nodeId];
-  const { answers } = await poll<SlowOperationReport[]>(ring, { method }, asked);
+  const { answers } = await poll<SlowOperationReport[]>(ring, { method }, nodes);
   const entries = [...answers.values()].flat().sort((a, b) => b.at_ms - a.at_ms);
   return {
     threshold_seconds: Number.isFinite(thresholdMs) ? thresholdMs / 1_000 : -1,

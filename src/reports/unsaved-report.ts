@@ -51,7 +51,7 @@ export function serveUnsaved(ring: Ring, read: () => readonly UnsavedReport[]): 
   ring.handle(unsavedMethod, read);
 }
 
-/** Never rejects, and leaves out the members that don't answer. Needs `Feature.backedCaches`. */
+/** Never rejects, and leaves out the members that don't answer. */
 export async function collectUnsaved(ring: Ring): Promise<UnsavedReport[]> {
   const members = livingMembers(ring.map).map(({ id }) => id);
   const { answers } = await poll<UnsavedReport[]>(ring, { method: unsavedMethod }, members);

@@ -331,10 +331,3 @@ test("repeating the restores after a flush or an eviction brings the newest stat
   for (const file of files) expect(await restore(file)).toMatchObject({ code: 0 });
   expect(await liveValues("same", "changed", "gone")).toEqual(["old", "new", undefined]);
 });
-
-test("below feature level 4, restoring a newer replica after an older one is reported instead of ignored", async () => {
-  service.featureLevel = 3;
-  const history = new History().write(set("key", "old"));
-  expect(await restore(await history.save("a"))).toMatchObject({ code: 0 });
-  expect(await restore(await history.write(set("key", "new")).save("b"))).toMatchObject({ code: 1 });
-});

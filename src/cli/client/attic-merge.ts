@@ -3,7 +3,6 @@
  * batches.
  */
 import type { Runtime } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import {
   type AtticEntry,
@@ -81,22 +80,19 @@ export class AtticMerge {
 
   async #merge(
     partition: number,
-    { begin, end: { origin, born }, exported }: PartitionSnapshot,
+    { end: { origin, born }, exported }: PartitionSnapshot,
     { attic, atMs, clockOffsetMs }: SavedPartition,
     entries: readonly AtticEntry[],
   ): Promise<boolean> {
     const { importer, policy, runtime, tally } = this.#options;
-    if (origin === undefined || born === undefined)
-      throw new CommandError("This command restores an attic only to nodes of 0.4.0 or newer.", 1);
     const replica = attic && { ...attic, atMs };
     const live = exported.keyspace();
     const log = new RestoreLog(live);
     const precedence = new Precedence({ replica, live: origin, log, reopens: policy === "replace" });
     const nowMs = clockOf(runtime, clockOffsetMs);
     const plan = planMerge({ entries, nowMs: nowMs(), live, precedence, policy });
-    const isLogged = replica !== undefined && supports(begin.featureLevel ?? 0, Feature.restoreLog);
     const send = async (batch: readonly PlannedWrite[], progress: Progress): Promise<boolean> => {
-      const logging = isLogged && { log: { text: log.encode(replica, progress), version: log.version } };
+      const logging = replica && { log: { text: log.encode(replica, progress), version: log.version } };
       const content = await this.#contentOf(batch, nowMs);
       const reply = await importer.merge({ partition, born, ...logging, ...content }, nowMs);
       if (!reply.applied) return false;
@@ -111,7 +107,7 @@ export class AtticMerge {
     for (const batch of batchesOf(plan.writes)) if (!(await send(batch, Progress.started))) return false;
     // This write also fails if another restore has written since the last batch.
     const progress = plan.conflicts.length === 0 ? Progress.complete : Progress.conflicting;
-    if (isLogged && !precedence.isSuperseded && !(await send([], progress))) return false;
+    if (replica !== undefined && !precedence.isSuperseded && !(await send([], progress))) return false;
     tally.add(plan);
     for (const key of plan.conflicts) tally.conflict(key);
     return true;

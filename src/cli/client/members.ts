@@ -40,7 +40,7 @@ export class Members {
     if (clientNode !== undefined) {
       await clientNode.reachMember(leftMs);
       const report = await this.#statusAt(this.url, leftMs);
-      return { ...report, clients: (report.clients ?? []).filter(({ id }) => id !== clientNode.id) };
+      return { ...report, clients: report.clients.filter(({ id }) => id !== clientNode.id) };
     }
     const untilMs = runtime.monotonicMs() + leftMs;
     const eachMsMax = this.#candidates.length === 1 ? leftMs : memberTimeoutMs;

@@ -19,7 +19,7 @@ export async function get(context: ClientContext): Promise<number> {
   }
   const { found } = parseJsonResponse(context, status, body, { accepted: [404] }).body;
   if (found !== false)
-    throw new CommandError("This node has no /entries route: use a node of 0.2.0 or later.", 1);
+    throw new CommandError("This server has no /entries route: check that --url names a ringcache node.", 1);
   if (context.values.json) await context.out('{"found":false}\n');
   else await context.err(`Key ${JSON.stringify(key)} not found.\n`);
   return 1;

@@ -9,7 +9,7 @@ import { formatUpgrade } from "./upgrade.ts";
 
 const member = {
   ...{ id: "node-1", peer: "127.0.0.1:7001", http: "127.0.0.1:8081", zone: "", leaving: false },
-  ...{ dead: "" as const, partitions: 33, backups: 31 },
+  ...{ dead: "" as const, partitions: 33, backups: 31, release: "0.1.0", feature_level: 1 },
 };
 
 const report: StatusReport = {
@@ -35,6 +35,7 @@ const report: StatusReport = {
     { ...member, id: "node-3", partitions: 0, backups: 1, dead: "silent" },
     { ...member, id: "node-10", partitions: 0, backups: 0, dead: "gone" },
   ],
+  clients: [],
   copies: { 2: 63, 1: 1 },
   under_replicated_partitions: 1,
   copying_partitions: 1,
@@ -46,6 +47,8 @@ const report: StatusReport = {
 const sample: NodeSample = {
   at_ms: 0,
   operations_per_second: 12_345,
+  executed_per_second: 12_345,
+  errors_per_second: 0,
   hit_ratio: 0.983,
   latency_p50_seconds: 0.000_2,
   latency_p99_seconds: 0.001_24,
@@ -281,7 +284,6 @@ test.each([
 ])("%s seconds are formatted as %s", (seconds, text) => expect(formatSeconds(seconds)).toBe(text));
 
 test("upgrade lists the nodes by release and suggests the next step", () => {
-  // Nodes of the first releases report neither their release nor their feature level.
   const old = { ...member, id: "node-1" };
   const [two, three] = ["node-2", "node-3"].map((id) => ({ ...old, id, release: "0.2.0", feature_level: 2 }));
   const reported = (members: StatusReport["members"], feature_level: number): string =>

@@ -1,10 +1,9 @@
-import { Feature, supports } from "../../config/features.ts";
 import { ServiceSlot } from "../../node/service-slot.ts";
 import { mergeWarnings } from "../../reports/cluster-warnings.ts";
 import { answerMsMax } from "../../reports/poll.ts";
 import type { OwnerReport, StatusReport } from "../../reports/report.ts";
 import { statusReport } from "../../reports/status-report.ts";
-import { aboutOf, livingMembers } from "../../ring/partition-map/partition-map.ts";
+import { livingMembers } from "../../ring/partition-map/partition-map.ts";
 import { type Ring, warningsMethod } from "../../ring/ring.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 
@@ -33,8 +32,7 @@ export class RingService extends ServiceSlot {
 
   override async clusterWarnings(): Promise<readonly string[]> {
     const ring = this.#ring;
-    const asked = livingMembers(ring.map).filter((one) => supports(aboutOf(one).level, Feature.hookStatus));
-    const answers = asked.map(async ({ id }) => {
+    const answers = livingMembers(ring.map).map(async ({ id }) => {
       const silent = (): string[] => [`${id} doesn't answer ${ring.nodeId}`];
       const warnings = await ring.call<string[]>(id, warningsMethod, undefined, answerMsMax).catch(silent);
       return [id, { warnings }] as const;

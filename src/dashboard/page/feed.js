@@ -113,7 +113,7 @@ export class Feed {
       this.#model.clients = clients;
     });
     on("warnings", (warnings) => {
-      this.#model.clusterWarnings = warnings;
+      this.#model.warnings = warnings;
     });
     on("samples", (samples) => this.#model.sample(samples));
     on("happened", (events) => this.#model.addEvents(events));

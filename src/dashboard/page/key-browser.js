@@ -32,7 +32,6 @@ export class KeyBrowser extends Component {
   /** @type {{ entry: ValuePage, members: PagedList<Member>, location?: KeyLocation } | undefined} */ #opened;
   /** The location of a key that was looked up but can't be shown. @type {KeyLocation | undefined} */ #location;
   /** The search that was submitted last; it may still be queued. @type {Search | undefined} */ #submitted;
-  #isFreshOnly = false;
   #queue = Promise.resolve();
   #pending = 0;
 
@@ -87,26 +86,12 @@ export class KeyBrowser extends Component {
 
   /** @param {Search} search @returns {Promise<KeySummary | undefined>} */
   async #find({ text, db }) {
-    try {
-      return (await this.#list({ key: text, db, state: "any" })).keys[0];
-    } catch (error) {
-      // Below feature level 3, only the look-up works.
-      if (/** @type {Error} */ (error).cause === "UPGRADE_INCOMPLETE")
-        this.#location = await this.#locate(text);
-      throw error;
-    }
+    return (await this.#list({ key: text, db, state: "any" })).keys[0];
   }
 
   /** @param {Record<string, string>} query @returns {Promise<import("../../http/keys/browse.ts").KeyPage>} */
-  async #list(query) {
-    const page = await this.#request("GET", "/keys", query);
-    // A node of 0.3.0 ignores `key` and `state`. The page may have failed over to one.
-    const keys = page.keys.filter(
-      (/** @type {KeySummary} */ { key, state = "fresh" }) =>
-        key === (query.key ?? key) && (query.state === "any" || query.state === state),
-    );
-    this.#isFreshOnly = page.fresh_only === true;
-    return { keys, cursor: page.cursor };
+  #list(query) {
+    return this.#request("GET", "/keys", query);
   }
 
   /** Also marks the partition on the ring. @param {string} key @returns {Promise<KeyLocation | undefined>} */
@@ -204,7 +189,6 @@ export class KeyBrowser extends Component {
         <select name="db" aria-label="Database">${databases.map((db) => html`<option value=${db}>db ${db}</option>`)}</select>
         <button type="submit">Search</button>
       </form>
-      ${this.#isFreshOnly && html`<p><small>Stale and negative entries are hidden until the cluster reaches feature level 4.</small></p>`}
       <p role="status" class=${error ? "notice bad" : "notice"}>${this.#pending > 0 ? "Loading …" : (error ?? notice)}</p>
       ${this.#location && html`<${LocationFacts} location=${this.#location} />`}
       ${

@@ -58,8 +58,8 @@ export class Model {
   assignments = [];
   /** @type {Samples} */
   samples = {};
-  /** Undefined if the node is older than 0.4.0. @type {readonly string[] | undefined} */
-  clusterWarnings = undefined;
+  /** The warnings of all nodes. @type {readonly string[]} */
+  warnings = [];
   /** Newest first. @type {ClusterEvent[]} */
   events = [];
   /** Recently finished moves. @type {Move[]} */
@@ -80,15 +80,6 @@ export class Model {
   /** The number of partitions, by how many disks they are stored on. @type {Map<number, number>} */
   #onDisks = new Map();
   #countedFor = -1;
-
-  /** The warnings of all nodes. @returns {readonly string[]} */
-  get warnings() {
-    return (
-      this.clusterWarnings ?? [
-        ...new Set(Object.values(this.samples).flatMap(({ warnings = [] }) => warnings)),
-      ]
-    );
-  }
 
   /** @param {ClusterState} state */
   applyState(state) {
@@ -116,10 +107,10 @@ export class Model {
     this.assignments = assignments;
     this.epoch = map.epoch;
     this.coordinator = map.coordinator;
-    this.featureLevel = map.feature_level ?? 1;
+    this.featureLevel = map.feature_level;
     this.members = map.members;
-    this.clients = state.clients ?? [];
-    this.clusterWarnings = state.warnings;
+    this.clients = state.clients;
+    this.warnings = state.warnings;
     assignIdentities(map.members.map(({ id: name }) => name));
     this.#advance();
     for (const [node, columns] of Object.entries(state.histories)) {
@@ -130,9 +121,9 @@ export class Model {
           own[name][historySeconds - length + i] ??= value;
         });
       };
-      fill("load", columns.executed_per_second ?? columns.operations_per_second);
-      fill("evicted_per_second", columns.evicted_per_second ?? []);
-      fill("errors_per_second", columns.errors_per_second ?? []);
+      fill("load", columns.executed_per_second);
+      fill("evicted_per_second", columns.evicted_per_second);
+      fill("errors_per_second", columns.errors_per_second);
       fill("hit_ratio", columns.hit_ratio);
       fill("latency_p99_seconds", columns.latency_p99_seconds);
       fill(
@@ -170,7 +161,7 @@ export class Model {
     }
     this.epoch = change.epoch;
     this.coordinator = change.coordinator;
-    this.featureLevel = change.feature_level ?? 1;
+    this.featureLevel = change.feature_level;
     this.members = change.members;
     this.version.map++;
     return true;
@@ -185,7 +176,7 @@ export class Model {
       const last = historySeconds - 1;
       own.load[last] = loadOf(sample);
       own.evicted_per_second[last] = sample.evicted_per_second;
-      own.errors_per_second[last] = sample.errors_per_second ?? null;
+      own.errors_per_second[last] = sample.errors_per_second;
       own.hit_ratio[last] = sample.hit_ratio;
       own.latency_p99_seconds[last] = sample.latency_p99_seconds;
       own.memory_share[last] = share(sample.memory_bytes, sample.memory_max_bytes);
@@ -206,9 +197,9 @@ export class Model {
     this.version.events++;
   }
 
-  /** The distinct releases of the members. Nodes of 0.1.0 don't report theirs. */
+  /** The distinct releases of the members. */
   releases() {
-    return [...new Set(this.members.map(({ release = "0.1.0" }) => release))].sort();
+    return [...new Set(this.members.map(({ release }) => release))].sort();
   }
 
   /** @param {string} id */
@@ -336,9 +327,9 @@ export class Model {
   }
 }
 
-/** Operations executed per second; below feature level 3, those received. @param {NodeSample | undefined} sample */
+/** Operations executed per second. @param {NodeSample | undefined} sample */
 export function loadOf(sample) {
-  return sample?.executed_per_second ?? sample?.operations_per_second ?? null;
+  return sample?.executed_per_second ?? null;
 }
 
 /**

@@ -87,12 +87,11 @@ export class NamespaceTable extends Component {
     if (report === undefined) return null;
     // Clients that were not reached may be the only readers.
     if (report.namespaces.length + report.missing_nodes.length === 0) return null;
-    const { namespaces, missing_nodes: missing, partial_nodes: partial } = report;
+    const { namespaces, missing_nodes: missing } = report;
     return html`
       <h2>Namespaces <small>library reads of all running processes</small></h2>
       ${error !== undefined && html`<p class="notice bad">These figures are out of date. ${error}</p>`}
       ${missing.length > 0 && html`<p class="notice bad">Not included, because they could not be reached: ${format.nodeList(missing)}.</p>`}
-      ${partial.length > 0 && html`<p class="notice bad">Not included in totals and near-cache hits, because they run an older release: ${format.nodeList(partial)}.</p>`}
       ${namespaces.length > 0 && html`<${Table} namespaces=${namespaces} />`}
     `;
   }

@@ -142,7 +142,7 @@ export function NodeTable({ model, selection, queryWarnings }) {
 
 /** @param {{ model: Model, selection: Selection, member: import("./model.js").Member }} props */
 function NodeRow({ model, selection, member }) {
-  const { id, http, zone, release = "0.1.0" } = member;
+  const { id, http, zone, release } = member;
   const isMixed = model.releases().length > 1;
   const sample = model.samples[id];
   const { owned, replicas } = model.holdings(id);

@@ -34,7 +34,7 @@ const statementColumns = [
   ["Misses", "text", missesOf],
 ];
 
-/** Renders nothing without a query cache. Below feature level 8, there are only statements. @param {import("./namespaces.js").Usage} props */
+/** Renders nothing without a query cache. @param {import("./namespaces.js").Usage} props */
 export function QueryPanel({ report, error }) {
   if (report === undefined) return null;
   const { queries, statements, missing_nodes: missing } = report;

@@ -157,7 +157,7 @@ function put(
   });
 }
 
-/** A plain set where that suffices, because a put needs `Feature.entryMetadata`. */
+/** A plain set where that suffices, because it is cheaper than a put. */
 function writeOf({ key, value, options }: SetRequest, condition?: "present"): Operation {
   if (condition === undefined && !hasMetadata(options)) return setOf(key, value, options.expiry ?? 0);
   return putOf(key, value, { ...options, if: condition });

@@ -64,8 +64,7 @@ export function importEntries(
 
 /**
  * Chooses the kind of import from the query. An image has `now` and `replace`. A batch has `staging`, `at`,
- * `replace` and, if it is the last, `count`. Its timestamp is named `at` so that a 0.2.0 node rejects the
- * batch instead of merging it into the key. With `merge`, all parameters are in the body.
+ * `replace` and, if it is the last, `count`. With `merge`, all parameters are in the body.
  */
 function importerOf(
   { service }: EntryContext,

@@ -1,12 +1,10 @@
 /** The routes under `/keys`, for the key browser and `ringcache keys`. Each resolves with its response body. */
 import { RingcacheError } from "../../base/errors.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { keySizeBytesMax, noBytes } from "../../engine/keyspace/limits.ts";
 import { Code, ofKey, operation } from "../../engine/keyspace/operation.ts";
 import { State } from "../../engine/operations/types/describe.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { patternSizeBytesMax } from "../../input/glob.ts";
-import type { CacheService } from "../../node/cache-service.ts";
 import { clientKey, databaseCount, hasPrefix, storedKey } from "../../storage/databases.ts";
 import type { Caller } from "../connection/caller.ts";
 import { entryOptionsOf, integerOfQuery, parametersOf } from "../connection/request.ts";
@@ -34,22 +32,20 @@ export async function listKeys({ service }: EntryContext, caller: Caller, query:
     throw new RingcacheError("KEY_TOO_LONG", `The key is longer than ${keySizeBytesMax} bytes.`);
   const database = integerOfQuery(query, "db", databaseCount - 1);
   const cursor = integerOfQuery(query, "cursor", Number.MAX_SAFE_INTEGER);
-  const { states, ...remark } = selectionOf(service, query);
+  const states = statesOf(query);
   const isVisible = (name: Buffer): boolean => caller.hasKey(name);
-  if (key === undefined)
-    return { ...(await readKeys(service, { pattern, database, cursor, states, isVisible })), ...remark };
+  if (key === undefined) return await readKeys(service, { pattern, database, cursor, states, isVisible });
   // A key that has a database's prefix would name an entry of that database.
   const isListed = isVisible(key) && !hasPrefix(key);
-  const page = isListed ? await readKey(service, storedKey(database, key), states) : { keys: [], cursor: 0 };
-  return { ...page, ...remark };
+  return isListed ? await readKey(service, storedKey(database, key), states) : { keys: [], cursor: 0 };
 }
 
 export async function showKey({ service }: EntryContext, caller: Caller, query: string): Promise<object> {
   const key = permittedKey(caller, query);
   const cursor = integerOfQuery(query, "cursor", memberCursorMax);
-  const { states, ...remark } = selectionOf(service, query);
+  const states = statesOf(query);
   const page = await readValue(service, key, cursor, states);
-  return { found: page !== undefined, ...page, ...remark };
+  return { found: page !== undefined, ...page };
 }
 
 export async function deleteKey({ service }: EntryContext, caller: Caller, query: string): Promise<object> {
@@ -81,20 +77,11 @@ function permittedKey(caller: Caller, query: string): Buffer {
   return key;
 }
 
-/**
- * Parses the `state` filter. `fresh_only` is set if the cluster's feature level can't list stale and negative
- * entries yet. Throws FIELD_INVALID and UPGRADE_INCOMPLETE.
- */
-function selectionOf(service: CacheService, query: string): { states: States; fresh_only?: true } {
+/** Parses the `state` filter. Throws FIELD_INVALID. */
+function statesOf(query: string): States {
   const state = parseChoice(parametersOf(query, "state")[0]?.toString() ?? "fresh", stateChoices);
   if (state === undefined)
     throw new RingcacheError("FIELD_INVALID", `"state" must be one of ${stateChoices.join(", ")}.`);
-  if (state === "fresh") return { states: undefined };
-  if (supports(service.status().feature_level ?? 0, Feature.scanByState))
-    return { states: state === "any" ? State.fresh | State.stale | State.negative : State[state] };
-  if (state === "any") return { states: undefined, fresh_only: true };
-  throw new RingcacheError(
-    "UPGRADE_INCOMPLETE",
-    `Finding ${state} entries needs feature level ${Feature.scanByState}. See \`ringcache upgrade\`.`,
-  );
+  if (state === "fresh") return undefined;
+  return state === "any" ? State.fresh | State.stale | State.negative : State[state];
 }

@@ -62,7 +62,7 @@ export interface ValuePage extends KeySummary {
   readonly cursor: number;
 }
 
-/** Bits of {@link State}. Undefined selects fresh entries, in the form that older releases know. */
+/** Bits of {@link State}. Undefined selects fresh entries, and doesn't report their state. */
 export type States = number | undefined;
 
 export interface Search {

@@ -64,8 +64,17 @@ export const stats: Schema = object({
 const clients = list(object({ id: text, http: text, release: text, feature_level: count }));
 const members = list(
   object(
-    { id: text, peer: text, http: text, zone: text, leaving: flag, dead: { enum: ["", "gone", "silent"] } },
-    { release: text, feature_level: count, disk: flag, partitions: count, backups: count },
+    {
+      id: text,
+      peer: text,
+      http: text,
+      zone: text,
+      leaving: flag,
+      dead: { enum: ["", "gone", "silent"] },
+      release: text,
+      feature_level: count,
+    },
+    { disk: flag, partitions: count, backups: count },
   ),
 );
 
@@ -115,11 +124,11 @@ const sample = object(
     rss_bytes: count,
     uptime_seconds: count,
     coordination: text,
-  },
-  {
     executed_per_second: measured,
     errors_per_second: measured,
     warnings: list(text),
+  },
+  {
     backed_caches: list(
       object(
         {
@@ -260,13 +269,10 @@ const excerpt = object({
 });
 const member = object({ value: excerpt }, { field: excerpt, index: count, score: text });
 
-export const keyPage: Schema = object(
-  { keys: list(object(keySummary)), cursor: count },
-  { fresh_only: flag },
-);
+export const keyPage: Schema = object({ keys: list(object(keySummary)), cursor: count });
 export const valuePage: Schema = object(
   { found: flag },
-  { ...keySummary, value: excerpt, length: count, members: list(member), cursor: count, fresh_only: flag },
+  { ...keySummary, value: excerpt, length: count, members: list(member), cursor: count },
 );
 
 const slowOperation: Record<keyof SlowOperationReport, Schema> = {

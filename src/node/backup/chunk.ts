@@ -32,10 +32,9 @@ export interface ExportEnd {
   /** The LSN of the last write that the export contains. */
   readonly lsn: number;
   readonly entries: number;
-  /** Absent before 0.4.0. */
-  readonly origin?: Origin;
-  /** See `Keyspace.born`. Absent before 0.4.0. */
-  readonly born?: number | undefined;
+  readonly origin: Origin;
+  /** See `Keyspace.born`. */
+  readonly born: number;
 }
 
 /** Format: u32 header length, the header as JSON, the payload. */

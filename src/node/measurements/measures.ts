@@ -4,7 +4,6 @@
  */
 
 import type { Runtime } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { Measures } from "../../reports/sampler.ts";
 import { backedStatusOf, unsavedWarnings } from "../../reports/unsaved-report.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -28,7 +27,7 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
     misses,
     namespaces: namespaces.read(),
     hotKeys: partitions.hotKeys.read(runtime.monotonicMs()),
-    ...(supports(ring.featureLevel, Feature.executedCounts) && { executed: partitions.hotKeys.operations }),
+    executed: partitions.hotKeys.operations,
     replicaEntries: host.replicaStats().entries,
     memoryBytes: stores.memory.usedBytes,
     memoryMaxBytes: stores.memory.limitBytes,

@@ -3,6 +3,7 @@
 import { createHash } from "node:crypto";
 import { RingcacheError } from "../../../src/base/errors.ts";
 import type { Runtime } from "../../../src/base/runtime.ts";
+import { thisRelease } from "../../../src/config/release.ts";
 import { Keyspace } from "../../../src/engine/keyspace/keyspace.ts";
 import type { Request } from "../../../src/engine/keyspace/operation.ts";
 import { execute } from "../../../src/engine/operations/execute.ts";
@@ -22,6 +23,8 @@ import type {
 import type { SlowLogReport } from "../../../src/reports/slow-log-report.ts";
 import { testStores } from "./stores.ts";
 
+const release = { release: thisRelease.release, feature_level: thisRelease.level };
+
 export class StoreService implements CacheService {
   readonly requestDeadlineMs = 5_000;
   readonly sharesWindow = false;
@@ -35,7 +38,6 @@ export class StoreService implements CacheService {
   executed = 0;
   /** The ancestors that an export reports. */
   ancestors: readonly WireAncestor[] = [];
-  featureLevel = 4;
   readonly #runtime: Runtime;
   readonly #space = new Keyspace(testStores().create());
   #held: (() => void)[] | undefined;
@@ -158,9 +160,11 @@ export class StoreService implements CacheService {
       members: [
         {
           ...{ id: this.nodeId, peer: "127.0.0.1:1", http: this.http, zone: "" },
-          ...{ leaving: false, dead: "", partitions: 1, backups: 0 },
+          ...{ leaving: false, dead: "", partitions: 1, backups: 0, ...release },
         },
       ],
+      feature_level: thisRelease.level,
+      clients: [],
       copies: { 1: 1 },
       under_replicated_partitions: 0,
       copying_partitions: 0,
@@ -220,7 +224,7 @@ export class StoreService implements CacheService {
       platform: "store",
       partitions: 1,
       nowMs: this.#runtime.wallMs(),
-      featureLevel: this.featureLevel,
+      featureLevel: thisRelease.level,
     };
     const lsn = this.executed;
     const origin = { lineage: "live", epoch: 100, lsn, settled: lsn, ancestors: this.ancestors };
@@ -243,10 +247,13 @@ export class StoreService implements CacheService {
       platform: "store",
       now_ms: 0,
       backup_count: 0,
+      clients: [],
+      warnings: [],
       table: {
         epoch: 1,
         coordinator: this.nodeId,
-        members: [{ ...member, leaving: false, dead: "" }],
+        members: [{ ...member, leaving: false, dead: "", ...release }],
+        feature_level: thisRelease.level,
         owners: [0],
         backups: [[]],
         terms: [1],
