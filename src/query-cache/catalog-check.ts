@@ -4,7 +4,6 @@ import type { Cache } from "../library/cache.ts";
 import type { QueryBackend } from "../library/query-backend.ts";
 import type { LogReading } from "./change-log.ts";
 import { shortHash } from "./column-values.ts";
-import { mayHaveLegacyProcesses } from "./legacy.ts";
 
 const ttl = "1h";
 
@@ -24,7 +23,6 @@ export class CatalogCheck {
 
   /** After a failure, the others check for themselves. */
   publish(): void {
-    if (mayHaveLegacyProcesses(this.#backend)) return;
     this.#backend.cursors
       .set(this.#key, this.reading.at_ms, { ttl, tags: [unrestorableTag] })
       .catch(() => {});

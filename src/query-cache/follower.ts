@@ -1,6 +1,5 @@
 /** One catch-up: read the cursor, read the log, invalidate, and only then store the new cursor. Races only repeat work. */
-import { RingcacheError } from "../base/errors.ts";
-import { Feature, supports } from "../config/features.ts";
+import type { RingcacheError } from "../base/errors.ts";
 import type { Cache } from "../library/cache.ts";
 import type { QueryBackend } from "../library/query-backend.ts";
 import { CatalogCheck } from "./catalog-check.ts";
@@ -93,9 +92,7 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
     if (!isSync) this.#last.check.publish();
     // After a failure, a later catch-up or the triggers prune instead.
     if (reading.head.is_prunable) log.prune().catch(() => {});
-    if (supports(backend.host.handle.facts.featureLevel, Feature.unrestorableTag))
-      return this.#stateOf(reading, tags);
-    return upgradeError("cached queries need", Feature.unrestorableTag);
+    return this.#stateOf(reading, tags);
   }
 
   async catchUpOnRows(): Promise<boolean> {
@@ -178,11 +175,4 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
     ];
     return { sourceId: shortHash(JSON.stringify(identity)), coverage, tags, reading };
   }
-}
-
-export function upgradeError(subject: string, level: Feature): RingcacheError {
-  return new RingcacheError(
-    "UPGRADE_INCOMPLETE",
-    `${subject} feature level ${level}: see \`ringcache upgrade\``,
-  );
 }

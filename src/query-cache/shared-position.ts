@@ -4,8 +4,6 @@ import type { Cache } from "../library/cache.ts";
 import type { QueryBackend } from "../library/query-backend.ts";
 import type { Advance, Cursor } from "./cursor.ts";
 import { cursorKeyOf, type Position } from "./follower.ts";
-import { revokePermits } from "./legacy.ts";
-import type { Tags } from "./tags.ts";
 
 /** Cursors expire so that those of earlier generations don't accumulate. */
 const cursorTtl = "7d";
@@ -21,8 +19,7 @@ export class SharedPosition implements Position {
     return this.#backend.cursors.get<Cursor>(cursorKeyOf(generation));
   }
 
-  async invalidate({ invalidated, isCatalogChanged }: Omit<Advance, "next">, tags: Tags): Promise<void> {
-    if (isCatalogChanged) await revokePermits(this.#backend, tags);
+  async invalidate({ invalidated }: Omit<Advance, "next">): Promise<void> {
     if (invalidated.length > 0) await this.#backend.cursors.invalidateTag(invalidated);
   }
 

@@ -1,6 +1,5 @@
 /** The catch-ups of an attached driver, which also keep the definitions current. */
 import type { RingcacheError } from "../../base/errors.ts";
-import { Feature } from "../../config/features.ts";
 import { sqlStateOf } from "../../coordination/postgres/errors.ts";
 import { Definitions } from "../analysis/definitions.ts";
 import { definitionsSql, extensionSettingsSql, versionSql } from "../analysis/definitions-sql.ts";
@@ -11,9 +10,7 @@ import {
   type FollowerParts,
   type OnReading,
   type Position,
-  upgradeError,
 } from "../follower.ts";
-import { mayHaveLegacyProcesses } from "../legacy.ts";
 import { refusalError } from "../refusals.ts";
 
 export interface AttachedState extends CatchUpState {
@@ -48,11 +45,9 @@ export class AttachedFollower extends Follower {
   }
 
   override async catchUp(isSync: boolean, mayRepeat = true): Promise<AttachedState | RingcacheError> {
-    const isLegacy = mayHaveLegacyProcesses(this.#parts.backend);
     const state = await super.catchUp(isSync);
     if (state instanceof Error) return await this.#keepDefinitionsCurrent().then(() => state);
     const attached = await this.#addDefinitions(state).catch((error: RingcacheError) => error);
-    if (isLegacy) return upgradeError("attach needs", Feature.localResults);
     if (attached !== undefined) return attached;
     if (mayRepeat) return await this.catchUp(isSync, false);
     return refusalError("DATABASE_UNAVAILABLE", {

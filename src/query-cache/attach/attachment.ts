@@ -1,12 +1,9 @@
-/** Decides for each of the application's statements whether it may use the cache. Loaded lazily by `QueryCache.attach`. */
-import type { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, settledWithin, type Timer } from "../../base/runtime.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { versionSql } from "../analysis/definitions-sql.ts";
 import { type Assessment, atLeast, Effect } from "../analysis/effect.ts";
 import { loadParser, type Parse } from "../analysis/parser.ts";
 import type { Syntax } from "../analysis/syntax.ts";
-import { mayHaveLegacyProcesses } from "../legacy.ts";
 import { needsTriggers } from "../refusals.ts";
 import type { Advisor } from "../statistics/savings.ts";
 import { ClientSession } from "./client-session.ts";
@@ -147,8 +144,6 @@ export class Attachment {
 
   #refreshIfDue(): void {
     const { follower, freshness } = this.parts;
-    const isAwaitingUpgrade = (freshness.state as RingcacheError | undefined)?.code === "UPGRADE_INCOMPLETE";
-    if (isAwaitingUpgrade && !mayHaveLegacyProcesses(this.#shared.backend)) freshness.expire();
     if (freshness.lagMs > definitionsLifeMs)
       this.parts.turn.after(() => [freshness.beginRead(), follower.loadFirstDefinitions()]);
   }

@@ -18,7 +18,7 @@ import { StatementReader } from "./statement-reader.ts";
 import { Statements } from "./statements.ts";
 import { UnloggedTables } from "./unlogged-tables.ts";
 import { UnwatchedReads } from "./unwatched-reads.ts";
-import { signalRows, WriteBarrier } from "./write-barrier.ts";
+import { WriteBarrier } from "./write-barrier.ts";
 
 /** The parts that a query cache has with or without a driver. */
 export interface SharedParts extends CatalogParts {
@@ -99,7 +99,6 @@ function createCatchUpParts(shared: SharedParts): CatchUpParts {
     {
       database,
       signals,
-      signalRows: () => signalRows({ backend, signals, local: freshness }),
       onCheck: recordScheduled,
     },
     runtime,

@@ -12,7 +12,6 @@ const namesMax = 1_000;
 interface UnloggedParts {
   readonly database: Database;
   readonly signals: Signals;
-  signalRows(): Promise<void>;
   /** Called with the duration of each check that a write has started. */
   onCheck(durationMs: number): void;
 }
@@ -24,13 +23,13 @@ export class UnloggedTables {
   #fingerprint: string | undefined;
   #isOutdated = false;
 
-  constructor({ database, signals, signalRows, onCheck }: UnloggedParts, runtime: Runtime) {
+  constructor({ database, signals, onCheck }: UnloggedParts, runtime: Runtime) {
     let version: string | null | undefined;
     const catchUp = async (): Promise<ReadonlySet<string>> => {
       const row = (await database.query(unloggedTablesSql(this.#names)))!;
       const unlogged = new Set<string>(JSON.parse(row.json!));
       // One of them may have just lost its triggers, and other processes may still have its results.
-      if (unlogged.size > 0) await signalRows();
+      if (unlogged.size > 0) await signals.send("rows");
       version = row.version;
       return unlogged;
     };

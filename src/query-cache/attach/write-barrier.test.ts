@@ -18,7 +18,7 @@ test("after one wait has timed out, writes wait only briefly once a second, unti
   };
   const signals = { send: () => (isUp ? Promise.resolve() : Promise.reject(new Error("down"))) };
   const freshness = { lagMs: Infinity, suspend() {} };
-  const backend = { host: { handle: { facts: { featureLevel: Infinity } } } };
+  const backend = { host: { handle: {} } };
   const barrier = new WriteBarrier(
     { backend, signals, local: freshness, shared: freshness } as never,
     runtime,

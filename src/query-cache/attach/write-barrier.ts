@@ -4,7 +4,6 @@ import { isRefused } from "../../library/node/joining.ts";
 import type { QueryBackend } from "../../library/query-backend.ts";
 import { Effect } from "../analysis/effect.ts";
 import type { Changed, Freshness } from "../freshness.ts";
-import { mayHaveLegacyProcesses, mayMissLostTriggers } from "../legacy.ts";
 import type { Signals } from "../signals.ts";
 import type { UnloggedTables } from "./unlogged-tables.ts";
 
@@ -20,16 +19,6 @@ export interface BarrierParts {
   /** The freshness of the results in this process, and of those in the cluster. */
   readonly local: Freshness<unknown>;
   readonly shared: Freshness<unknown>;
-}
-
-/** Makes all processes read the log before their next hit, and so notice if a table has lost its triggers. */
-export async function signalRows({
-  backend,
-  signals,
-  local,
-}: Omit<BarrierParts, "unlogged" | "shared">): Promise<void> {
-  await signals.send("rows");
-  if (mayMissLostTriggers(backend)) await local.syncRows().catch(() => {});
 }
 
 export class WriteBarrier {
@@ -58,11 +47,10 @@ export class WriteBarrier {
     this.#parts.shared.suspend(changed);
   }
 
-  /** See `UnloggedTables.hasAll`. */
+  /** See `UnloggedTables.hasAll`. Its check needs the cluster, so before the join every write counts as logged. */
   areUnlogged(targets: readonly string[]): boolean | Promise<boolean> {
-    return (
-      !this.isClosed && !mayHaveLegacyProcesses(this.#parts.backend) && this.#parts.unlogged.hasAll(targets)
-    );
+    const { backend, unlogged } = this.#parts;
+    return !this.isClosed && backend.host.handle.joining === undefined && unlogged.hasAll(targets);
   }
 
   /** Tells all processes of a commit, unless it `isUnlogged`, and returns what its reply must wait for. */
@@ -106,14 +94,12 @@ export class WriteBarrier {
   }
 
   async #signal(effect: Effect, isUnlogged: false | Promise<boolean>): Promise<void> {
-    const { backend, signals, local, shared } = this.#parts;
+    const { backend, signals, local } = this.#parts;
     if (await isUnlogged) return;
     // Without a member, no process has hits. One that joins after this lookup catches up first.
     const { provisional } = backend.host.handle;
     if (provisional !== undefined && (await provisional.isAlone())) return;
-    const isRows = effect < Effect.catalog;
-    await (isRows ? signalRows(this.#parts) : signals.send("catalog"));
-    if (mayHaveLegacyProcesses(backend)) await (isRows ? shared.syncRows() : shared.sync());
+    await signals.send(effect < Effect.catalog ? "rows" : "catalog");
     // The next statement is assessed with the new definitions.
     if (effect === Effect.ddl) await local.sync().catch(() => {});
   }
