@@ -108,15 +108,6 @@ export interface BucketOptions {
 
 export type CoordinationStatus = "connected" | "disconnected" | "closed";
 
-/** A broadcast channel for messages of at most {@link channelMessageBytesMax}. */
-export interface Channel {
-  /** Resolves once the subscription is active. Never rejects. */
-  readonly ready: Promise<void>;
-  /** Returns whether the message was sent, which is false after closing. Throws INTERNAL if it is too long. */
-  send(message: Uint8Array): boolean;
-  close(): void;
-}
-
 /**
  * Whether a process registered under a name is connected to the store. `unknown`: the store could not be
  * queried, or did not respond in time.
@@ -144,9 +135,6 @@ export interface StoreRoute {
   readonly isHosted: boolean;
 }
 
-/** The default NATS payload limit of 1 MiB, minus room for the sender ID. */
-export const channelMessageBytesMax = 1024 * 1024 - 64;
-
 export interface Coordination {
   /** The store's name for use inside a sentence, such as "NATS" or "the coordination folder". */
   readonly name: string;
@@ -168,12 +156,6 @@ export interface Coordination {
   certificates?(): readonly CertificateExpiry[];
   /** Opens the bucket, creating it if necessary. Names may contain letters, digits, `-` and `_`. */
   openBucket(name: string, options?: BucketOptions): Promise<Bucket>;
-  /**
-   * Opens a broadcast channel. A message reaches all other subscribers that are connected at that moment, and
-   * is neither stored nor resent. Names may contain letters, digits, `-` and `_`. Absent if the store has no
-   * channels.
-   */
-  openChannel?(name: string, receive: (message: Uint8Array) => void): Channel;
   readonly endpoint: StoreEndpoint;
   /**
    * True if {@link seek} may keep returning `unknown` for a process that has ended, even while the store is

@@ -5,7 +5,6 @@ import {
   type Bucket,
   type BucketOptions,
   type Change,
-  type Channel,
   type Coordination,
   type CoordinationStatus,
   type Entry,
@@ -17,7 +16,7 @@ import {
   type WriteResult,
 } from "./coordination.ts";
 import { MemoryWatch } from "./memory-watch.ts";
-import { requireBucketName, requireKey, requireMessage, requireRevision } from "./names.ts";
+import { requireBucketName, requireKey, requireRevision } from "./names.ts";
 
 /** An undefined `value` is a tombstone. As in NATS, it is kept because it carries the key's latest revision. */
 interface Stored {
@@ -114,7 +113,6 @@ class MemoryBucketState {
 export class MemoryStore {
   readonly runtime: Runtime;
   readonly #buckets = new Map<string, MemoryBucketState>();
-  readonly #channels = new Map<string, Set<(message: Uint8Array) => void>>();
   /** The connection that has registered each presence name. */
   readonly presenceRegistry = new Map<string, object>();
 
@@ -130,14 +128,6 @@ export class MemoryStore {
       this.#buckets.set(name, bucket);
     }
     return bucket;
-  }
-
-  /** Returns the channel's subscribers. */
-  channel(name: string): Set<(message: Uint8Array) => void> {
-    requireBucketName(name);
-    const receivers = this.#channels.get(name) ?? new Set();
-    this.#channels.set(name, receivers);
-    return receivers;
   }
 
   /** Simulates an operator deleting the bucket: its data is lost and a new generation starts. */
@@ -279,25 +269,6 @@ export class MemoryCoordination implements Coordination {
     const bucket = new MemoryBucket(state, this.#store.runtime, this.#watches, isClosed);
     this.#buckets.push(() => state.handles.delete(bucket));
     return bucket;
-  }
-
-  openChannel(name: string, receive: (message: Uint8Array) => void): Channel {
-    const receivers = this.#store.channel(name);
-    const own = (message: Uint8Array): void => {
-      if (this.#status !== "closed") receive(message);
-    };
-    receivers.add(own);
-    return {
-      ready: Promise.resolve(),
-      send: (message) => {
-        requireMessage(message);
-        if (this.#status === "closed") return false;
-        const copy = message.slice();
-        for (const one of receivers) if (one !== own) this.#store.runtime.soon(() => one(copy));
-        return true;
-      },
-      close: () => void receivers.delete(own),
-    };
   }
 
   answerAs(name: string): () => void {

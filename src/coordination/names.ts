@@ -1,6 +1,5 @@
 /** Argument checks shared by all backends, so that a call that works in memory also works on NATS. */
 import { RingcacheError } from "../base/errors.ts";
-import { channelMessageBytesMax } from "./coordination.ts";
 
 const bucketNames = /^[A-Za-z0-9_-]{1,200}$/;
 const keyNames = /^[A-Za-z0-9._-]{1,200}$/;
@@ -19,15 +18,6 @@ export function requireKey(key: string): void {
     throw new RingcacheError(
       "INTERNAL",
       `A bucket key must be 1 to 200 letters, digits, -, _ or dots; not ${JSON.stringify(key)}.`,
-    );
-  }
-}
-
-export function requireMessage(message: Uint8Array): void {
-  if (message.length > channelMessageBytesMax) {
-    throw new RingcacheError(
-      "INTERNAL",
-      `A message must be at most ${channelMessageBytesMax} bytes, not ${message.length}.`,
     );
   }
 }

@@ -303,9 +303,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Removes all entries of the cache or namespace, with the same guarantees as `invalidateTag`. That includes sessions,
-   * rate-limit counters and locks, so on the cache itself it logs everyone out. `{ only: "cached" }` keeps those; below
-   * feature level 5 it throws UPGRADE_INCOMPLETE and removes nothing. Throws OPTION_INVALID if the namespace's full
-   * name exceeds 254 bytes.
+   * rate-limit counters and locks, so on the cache itself it logs everyone out. `{ only: "cached" }` keeps those.
+   * Throws OPTION_INVALID if the namespace's full name exceeds 254 bytes.
    *
    * @example
    * await cache.set("a", 1);
@@ -534,7 +533,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Yields changes to entries across the cluster. It emits a `gap` first, and again whenever changes may have been
    * missed because a partition moved, a node was unreachable or the consumer was too slow. Reload your state at each
-   * gap. Ends when the loop exits or the cache closes. Also throws OPTION_INVALID and UPGRADE_INCOMPLETE.
+   * gap. Ends when the loop exits or the cache closes. Also throws OPTION_INVALID.
    *
    * @example
    * for await (const change of cache.watch({ key: "a" })) {

@@ -1,7 +1,6 @@
 import { beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { entryPoints } from "../../tests/support/entry-points.ts";
 import { MemoryCluster } from "../../tests/support/redis/memory-cluster.ts";
-import { thisRelease } from "../config/release.ts";
 import type { Cache } from "../index.ts";
 
 const only = "cached";
@@ -102,13 +101,4 @@ test("clearing cached values frees large collections, but keeps exempt ones and 
   expect([await redis.exists("list"), await redis.lrange("queue", 0, -1)]).toEqual([0, members]);
   await redis.select(1);
   expect(await redis.get("key")).toBe("1");
-});
-
-test("at feature level 4, clearing cached values fails and removes nothing", async () => {
-  const cluster = await MemoryCluster.start({ partitions: 4 }, 1, { about: { ...thisRelease, level: 4 } });
-  onTestFinished(() => cluster.close());
-  const cache = cluster.cache();
-  await fill(cache);
-  await expect(cache.clear({ only })).rejects.toMatchObject({ code: "UPGRADE_INCOMPLETE", outcome: "none" });
-  expect(await present(cache)).toEqual([...cached, ...kept]);
 });

@@ -1,8 +1,7 @@
 /** Atomic counters, which are updated on the key's owner: `increment` and `rateLimit`. */
 import { RingcacheError } from "../base/errors.ts";
-import { Feature, supports } from "../config/features.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
-import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../engine/keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, operation } from "../engine/keyspace/operation.ts";
 import { isFailure, isWrongType, type Result, wrongTypeError } from "../engine/keyspace/result.ts";
 import { hasMetadata, type Put, putOf, storedOf } from "../engine/operations/types/entries.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
@@ -133,13 +132,10 @@ function localCounterOf(
 ): LocalCounter | undefined {
   if (timeout !== undefined) timeoutMsOf(timeout);
   throwIfAborted(signal);
-  if (!supportsCountCalls(scope)) return undefined;
-  const { counters } = scope.host;
+  const { counters, handle } = scope.host;
+  // A process's allowance depends on the number of nodes.
+  if (handle.joining !== undefined) return undefined;
   return counters.find(scope.prefix + key) ?? counters.create(scope.key(key), windowMs);
-}
-
-function supportsCountCalls({ host: { handle } }: Scope<unknown>): boolean {
-  return handle.joining === undefined && supports(handle.facts.featureLevel, Feature.countCalls);
 }
 
 function countOnOwner(
@@ -148,7 +144,6 @@ function countOnOwner(
   options: RateLimitOptions,
   local: LocalCounter | undefined,
 ): Promise<CountedCall> {
-  if (!supportsCountCalls(scope)) return countInBatch(scope, scope.key(name), options);
   const { runtime } = scope.host;
   const expiry = putFrom({ ttl: options.window }, runtime).expiry!;
   if (local !== undefined)
@@ -158,21 +153,6 @@ function countOnOwner(
     return { sum, resetAt: Math.round(runtime.wallMs() + ttlMs) };
   };
   return scope.execute(countOf(scope.key(name), expiry), counted, options);
-}
-
-/** Counts a call with basic operations, for use before the join or if the cluster lacks `Feature.countCalls`. */
-function countInBatch(scope: Scope<unknown>, key: Buffer, options: RateLimitOptions): Promise<CountedCall> {
-  const { handle, runtime } = scope.host;
-  // The counter flag needs `Feature.entryMetadata`. The router adapts the request to higher feature levels.
-  const isCounter =
-    handle.joining !== undefined || supports(handle.facts.featureLevel, Feature.entryMetadata);
-  const put = scope.put({ ...exactly(options.window), tags: [] }, "rateLimit");
-  const one = incrementOperationsOf(key, 1, { ...put, isCounter });
-  const counted = (result: Result): CountedCall => {
-    const results = result as readonly Result[];
-    return { sum: results[one.at]!, resetAt: Math.round(runtime.wallMs() + (results.at(-1) as number)) };
-  };
-  return scope.execute(atomicBatchOf([...one.parts, ofKey(Code.expiry, key)]), counted, options);
 }
 
 /**

@@ -2,14 +2,13 @@
 
 import { RingcacheError } from "../base/errors.ts";
 import { defaultNodeConfig } from "../config/config.ts";
-import { Feature, supports } from "../config/features.ts";
 import { described, requireOptions } from "../config/options.ts";
 import { Code, everyPartition, type Operation, operation } from "../engine/keyspace/operation.ts";
 import { selectorOf } from "../engine/keyspace/selectors.ts";
+import { clearOf } from "../engine/operations/databases.ts";
 import type { Removal } from "../node/routing/removal.ts";
 import { tagBytesMax } from "../storage/extension.ts";
 import { Invalidation } from "../storage/invalidations.ts";
-import { clearEverything } from "./node/invalidation.ts";
 import { type CallOptions, callOptionNames } from "./options/calls.ts";
 import { tagBytes } from "./options/entry-options.ts";
 import { inChunks } from "./requests/chunks.ts";
@@ -29,8 +28,7 @@ export interface ClearOptions extends CallOptions {
   readonly only?: "cached";
 }
 
-/** Limits on one chunk of tags, summed over all partitions. */
-const requestsPerChunkMax = 1_024;
+/** The limit on one chunk of tags, summed over all partitions. */
 const lookupsPerChunkMax = 8_192;
 /** A larger operation wouldn't fit in a frame. */
 const tagsPerOperationMax = 100;
@@ -49,24 +47,14 @@ export async function invalidateTag(
   const flags = mode === "delete" ? Invalidation.deleteTag : Invalidation.expireTag;
   const names = [...new Set(Array.isArray(tags) ? tags : [tags])].map(tagBytes);
   const { handle, unsent } = scope.host;
-  const { partitionCount, featureLevel } =
-    handle.joining === undefined
-      ? handle.facts
-      : { partitionCount: defaultNodeConfig.partitions, featureLevel: 0 };
-  await scope.host.removing(call, (removal) => {
-    const invalidate = (part: Operation): Promise<void> =>
-      invalidateAllPartitions(scope, removal, part, call);
-    if (supports(featureLevel, Feature.invalidateTags)) {
-      const size = Math.min(Math.ceil(lookupsPerChunkMax / partitionCount), tagsPerOperationMax);
-      return inChunks(names, { size, unsent }, (tags) =>
-        invalidate(operation(Code.invalidateTags, [], { flags, tags })),
-      );
-    }
-    const size = Math.ceil(requestsPerChunkMax / partitionCount);
-    return inChunks(names, { size, unsent }, (chunk) =>
-      Promise.all(chunk.map((name) => invalidate(operation(Code.invalidate, [], { flags, name })))),
-    );
-  });
+  const partitionCount =
+    handle.joining === undefined ? handle.facts.partitionCount : defaultNodeConfig.partitions;
+  const size = Math.min(Math.ceil(lookupsPerChunkMax / partitionCount), tagsPerOperationMax);
+  await scope.host.removing(call, (removal) =>
+    inChunks(names, { size, unsent }, (tags) =>
+      invalidateAllPartitions(scope, removal, operation(Code.invalidateTags, [], { flags, tags }), call),
+    ),
+  );
 }
 
 /** See `Cache.clear`. Throws OPTION_INVALID synchronously. */
@@ -79,7 +67,7 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
   if (only === undefined) scope.host.counters.clear(scope.prefix);
   const invalidate = (part: Operation): Promise<void> =>
     scope.host.removing(options, (removal) => invalidateAllPartitions(scope, removal, part, options));
-  if (only === undefined && scope.prefix === "") return invalidate(clearEverything);
+  if (only === undefined && scope.prefix === "") return invalidate(clearOf(0));
   const flags = only === undefined ? Invalidation.clear : Invalidation.clearCached;
   const prefix = Buffer.from(scope.prefix);
   if (prefix.length > tagBytesMax) {

@@ -1,7 +1,6 @@
 /** Distributed locks with a TTL and a fencing token, by which the protected resource can reject a former holder. */
 
 import { sleep } from "../base/runtime.ts";
-import { Feature, supports } from "../config/features.ts";
 import { requireOptions } from "../config/options.ts";
 import { fromNow } from "../engine/keyspace/expiry.ts";
 import {
@@ -66,7 +65,6 @@ export async function withoutLocks(
   keys: readonly Buffer[],
   call: CallOptions,
 ): Promise<readonly Buffer[]> {
-  if (!supports(scope.host.handle.facts.featureLevel, Feature.locks)) return keys;
   const entries: Buffer[] = [];
   for (const key of keys) {
     if (key.indexOf(lockPrefix) === 0 || key.includes(separator + lockPrefix)) {

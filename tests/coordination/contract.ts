@@ -1,11 +1,6 @@
 /** The contract test suite that every implementation of {@link Coordination} must pass. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import {
-  type Bucket,
-  type Coordination,
-  channelMessageBytesMax,
-  type Presence,
-} from "../../src/coordination/coordination.ts";
+import type { Bucket, Coordination, Presence } from "../../src/coordination/coordination.ts";
 import { bytes, Recorder, text, until, written } from "../support/recorder.ts";
 
 export interface CoordinationSetup {
@@ -19,7 +14,6 @@ export interface CoordinationSetup {
 /** Optional capabilities, which the ring doesn't require. */
 export interface Extras {
   readonly ttl: boolean;
-  readonly channels: boolean;
   /** False if `seek` always answers "unknown". */
   readonly presence?: boolean;
 }
@@ -27,12 +21,11 @@ export interface Extras {
 export function coordinationContract(
   name: string,
   setUp: () => Promise<CoordinationSetup>,
-  extras: Extras = { ttl: true, channels: true },
+  extras: Extras = { ttl: true },
 ): void {
   // Not skipped, which would suggest that something is missing.
   const itWithTtl = extras.ttl ? it : () => {};
   const itWithPresence = extras.presence === false ? () => {} : it;
-  const describeWithChannels = extras.channels ? describe : () => {};
 
   describe(`coordination contract: ${name}`, () => {
     let setup: CoordinationSetup;
@@ -466,50 +459,6 @@ export function coordinationContract(
         }
         expect(seen.events.at(-1)).toBe("lost");
         expect(seen.currents).toBe(1);
-      });
-    });
-
-    describeWithChannels("channels", () => {
-      it("deliver messages intact and in order to all subscribers except the sender", async () => {
-        const three = await setup.connect();
-        const heard: string[][] = [[], [], []];
-        const channels = [one, two, three].map((coordination, i) =>
-          coordination.openChannel!(`channel-${serial}`, (message) => heard[i]!.push(text(message)!)),
-        );
-        const large = "x".repeat(channelMessageBytesMax);
-        await Promise.all(channels.map(({ ready }) => ready));
-        for (const message of ["a", "", "b", large]) expect(channels[0]!.send(bytes(message))).toBe(true);
-        channels[1]!.send(bytes("from two"));
-        await until(
-          () => heard[1]!.at(-1) === large && heard[2]!.includes(large) && heard[0]!.length > 0,
-          "all messages are received",
-        );
-        await until(() => heard[2]!.includes("from two"), "the second sender's message is received");
-        const others = (i: number) => heard[i]!.filter((one) => one !== "from two");
-        expect(heard[0]).toEqual(["from two"]);
-        expect(others(1)).toEqual(["a", "", "b", large]);
-        expect(others(2)).toEqual(["a", "", "b", large]);
-        await three.close();
-      });
-
-      it("deliver nothing across names or after close, and reject oversized messages", async () => {
-        const heard: string[] = [];
-        const listen = (coordination: Coordination, name: string) =>
-          coordination.openChannel!(`${name}-${serial}`, (message) => heard.push(`${name} ${text(message)}`));
-        const first = listen(one, "first");
-        const closed = listen(two, "first");
-        listen(two, "second");
-        const second = listen(one, "second");
-        closed.close();
-        await until(() => {
-          first.send(bytes("unheard"));
-          second.send(bytes("heard"));
-          return heard.length > 0;
-        }, "the second sender's message is received");
-        expect(new Set(heard)).toEqual(new Set(["second heard"]));
-        expect(() => first.send(Buffer.alloc(channelMessageBytesMax + 1))).toThrow(/at most/);
-        await one.close();
-        expect(first.send(bytes("late"))).toBe(false);
       });
     });
 

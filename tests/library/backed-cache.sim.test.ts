@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { type BackedCacheOptions, backedCache, type UnsavedChange } from "../../src/adapters/store.ts";
 import { sleep } from "../../src/base/runtime.ts";
-import { thisRelease } from "../../src/config/release.ts";
 import type { Cache } from "../../src/library/cache.ts";
 import type { ClusterOptions } from "../simulation/cluster.ts";
 import { placements, quietCluster } from "../simulation/quiet-cluster.ts";
@@ -282,23 +281,5 @@ describe.each(placements)("a backed cache with a node $name", ({ threads }) => {
     expect([...database.rows.keys()]).toEqual(["b"]);
     database.rejects = () => true;
     await expect(settle(rows.set("c", 1))).rejects.toMatchObject({ code: "SAVE_FAILED", outcome: "unknown" });
-  });
-
-  test("below feature level 9, every method throws UPGRADE_INCOMPLETE without calling load or save", async () => {
-    const { rows, database, settle, wait } = await start({}, { about: { ...thisRelease, level: 8 } });
-    const many = rows.getMany(["a"]).then(({ errors }) => Promise.reject(errors.get("a")));
-    const calls = [
-      many,
-      rows.get("a"),
-      rows.set("a", 1),
-      rows.delete("a"),
-      rows.update("a", () => 1),
-      rows.increment("a"),
-      rows.forget("a"),
-      rows.flush(),
-    ];
-    expect(new Set(await settle(Promise.all(calls.map(codeOf))))).toEqual(new Set(["UPGRADE_INCOMPLETE"]));
-    await wait(3_000);
-    expect([database.loads, database.saves]).toEqual([[], []]);
   });
 });

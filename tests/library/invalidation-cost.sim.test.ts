@@ -1,6 +1,5 @@
 /** An invalidation costs what it matches: in writes, messages, scans and near-cache entries. */
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { thisRelease } from "../../src/config/release.ts";
 import { atomicBatchOf, setOf } from "../../src/engine/keyspace/operation.ts";
 import { clearOf } from "../../src/engine/operations/databases.ts";
 import { send } from "../../src/library/requests/send.ts";
@@ -48,23 +47,17 @@ async function warm(options: Partial<ClusterOptions>) {
 }
 
 describe.each(placements)("with the node $name", ({ threads }) => {
-  test.each([5, 6])(
-    "unused tags cause no write, scan or near-cache miss at feature level %i",
-    async (level) => {
-      const { caches, dropped, keepReading, scans, settle, writes } = await warm({
-        threads,
-        about: { ...thisRelease, level },
-      });
-      const before = writes();
-      const pending = Promise.all(
-        range(200).map((i) => caches[i % 4]!.invalidateTag([`unused-${i}`, "other"])),
-      );
-      expect(dropped()).toEqual([]);
-      await settle(pending);
-      await keepReading(11_000);
-      expect([writes() - before, scans.mock.calls.length, dropped()]).toEqual([0, 0, []]);
-    },
-  );
+  test("unused tags cause no write, scan or near-cache miss", async () => {
+    const { caches, dropped, keepReading, scans, settle, writes } = await warm({ threads });
+    const before = writes();
+    const pending = Promise.all(
+      range(200).map((i) => caches[i % 4]!.invalidateTag([`unused-${i}`, "other"])),
+    );
+    expect(dropped()).toEqual([]);
+    await settle(pending);
+    await keepReading(11_000);
+    expect([writes() - before, scans.mock.calls.length, dropped()]).toEqual([0, 0, []]);
+  });
 
   test("a call with 100 tags sends one message to each other owner", async () => {
     const { caches, nodes, settle } = await warm({ threads });
@@ -179,9 +172,7 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     const { handle } = nodes[0]!;
     await settle(send({ handle: handle! }, setOf(storedKey(1, Buffer.from("a")), Buffer.from("1")), String));
     await settle(
-      Promise.all(
-        range(8).map((one) => send({ handle: handle! }, atomicBatchOf([clearOf(1, 6)], one), String)),
-      ),
+      Promise.all(range(8).map((one) => send({ handle: handle! }, atomicBatchOf([clearOf(1)], one), String))),
     );
     await keepReading(1_000);
     expect(dropped()).toEqual([]);

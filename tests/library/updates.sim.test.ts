@@ -1,7 +1,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, expect, test } from "vitest";
 import { sleep } from "../../src/base/runtime.ts";
-import { thisRelease } from "../../src/config/release.ts";
 import type { Cache } from "../../src/library/cache.ts";
 import type { SetOptions } from "../../src/library/options/entry-options.ts";
 import type { ClusterOptions } from "../simulation/cluster.ts";
@@ -237,12 +236,5 @@ describe.each(placements)("update with a node $name", ({ threads }) => {
     const codes = await settle(Promise.all(calls.map((call) => call.catch(({ code }) => code))));
     expect(new Set(codes)).toEqual(new Set(["DEADLINE_EXCEEDED"]));
     expect(sim.nowMs - fromMs).toBeLessThan(250);
-  });
-
-  test("below feature level 9, every update is a write of its own", async () => {
-    const { caches, cache, settle, writes } = await start({ about: { ...thisRelease, level: 8 } });
-    await settle(Promise.all(times(4, caches).map((one) => one.update("k", add))));
-    expect(await settle(cache.get("k"))).toBe(16);
-    expect(writes()).toBeGreaterThanOrEqual(16);
   });
 });

@@ -9,7 +9,6 @@ import type { Log } from "../../telemetry/log.ts";
 import type {
   Bucket,
   BucketOptions,
-  Channel,
   Coordination,
   CoordinationStatus,
   Presence,
@@ -18,7 +17,6 @@ import type {
 } from "../coordination.ts";
 import { requireBucketName } from "../names.ts";
 import { NatsBucket } from "./bucket.ts";
-import { openNatsChannel } from "./channel.ts";
 import {
   type NatsCertificates,
   type NatsCredentials,
@@ -169,11 +167,6 @@ export class NatsCoordination implements Coordination {
 
   onStatus(listener: (status: CoordinationStatus) => void): () => void {
     return this.#session.onStatus(listener);
-  }
-
-  openChannel(name: string, receive: (message: Uint8Array) => void): Channel {
-    requireBucketName(name);
-    return openNatsChannel(this.#session, name, receive);
   }
 
   /**

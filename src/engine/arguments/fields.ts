@@ -65,7 +65,7 @@ export const operationFields = {
   setAll: { values: "value[]" },
   setEach: { values: "value[]" },
 
-  /** The deadline of a removal. Needs `Feature.sharedWindows`. */
+  /** The deadline of a removal. */
   delete: { deadlineMs: "number?" },
   exists: {},
   expire: { expiry: "number", flags },
@@ -95,9 +95,6 @@ export const operationFields = {
     /** Empty. Its presence leaves out unrestorable entries. */
     hidesUnrestorable: "value?",
   },
-  flush: page,
-  /** A position in hash order, from 0 to 1. */
-  randomKey: { position: "number" },
   /** One byte. Default: 0. */
   size: { database: "value?" },
 
@@ -170,7 +167,7 @@ export const operationFields = {
   removeMembers: { flags, names: "value[]" },
   /** A negative `count` allows repeats. */
   randomMembers: { flags, ...sample },
-  /** `column` is the one `Column` of a hash to return. Owners before 0.4.0 ignore it. */
+  /** `column` is the one `Column` of a hash to return. */
   scanMembers: { flags, ...page, pattern: "value", column: "value?" },
 
   /** `pairs`: fields alternating with their values. */
@@ -233,7 +230,7 @@ export const operationFields = {
   lock: { flags, leaseMs: "number", name: "value", slots: "value" },
   unlock: heldLock,
   token: { token: "number", ...heldLock },
-  /** Needs feature level 4. Default: all keys at once. */
+  /** Default: all keys at once. */
   rollback: { keysPerPage: "number?" },
   atomic: {},
   limit: { sizeBytes: "number" },

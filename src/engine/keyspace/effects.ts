@@ -17,13 +17,13 @@ export const EffectKind = {
    */
   touch: 3,
   // 4: see `atomicBatchKind`.
-  /** Changes part of the value and keeps the expiry: see {@link patchOf}. Requires feature level `Feature.patches`. */
+  /** Changes part of the value and keeps the expiry: see {@link patchOf}. */
   patch: 5,
-  /** Like `set`, for an entry with flags, which precede the value as a u32. Requires feature level 2. */
+  /** Like `set`, for an entry with flags, which precede the value as a u32. */
   setFlagged: 6,
   /** Like `patch`, for an entry that an earlier effect of the same write changed. */
   patchMore: 8,
-  /** Removes many entries or marks them stale: see `storage/invalidations.ts`. Has no key. Requires feature level 2. */
+  /** Removes many entries or marks them stale: see `storage/invalidations.ts`. Has no key. */
   invalidate: 7,
 } as const;
 

@@ -9,7 +9,7 @@ import type { Kind } from "../../telemetry/metrics/operations.ts";
 import { type OperationFields, operationFields } from "../arguments/fields.ts";
 import { type Arguments, type Bytes, type Layout, layoutOf } from "../arguments/layout.ts";
 
-/** Operation codes. They are sent over the wire, so they must never change. */
+/** Operation codes. They are sent over the wire, so they must never change. 22 and 23 are retired. */
 export const Code = {
   get: 1,
   set: 2,
@@ -32,8 +32,6 @@ export const Code = {
   guard: 19,
   inspect: 20,
   scan: 21,
-  flush: 22,
-  randomKey: 23,
   size: 24,
   script: 25,
   limit: 26,

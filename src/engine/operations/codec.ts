@@ -2,9 +2,8 @@
 import { unknownRequest } from "../../peers/framing/frames.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 import { At } from "../arguments/fields.ts";
-import { Code, type Operation } from "../keyspace/operation.ts";
+import type { Code, Operation } from "../keyspace/operation.ts";
 import { operationTable } from "./table.ts";
-import { asTime } from "./types/keys.ts";
 import { deltaOf, integerBytes } from "./types/strings.ts";
 
 /** Flags in the first byte. */
@@ -115,8 +114,6 @@ export function decodeOperations(bytes: Buffer): Operation[] {
     for (let k = 0; k < keyCount; k++) keys.push(take(new Key()));
     const args: Span[] = [];
     for (let a = 0; a < argumentCount; a++) args.push(take(new Span()));
-    // Only 0.1.0 omits the flags, and it expects a timestamp.
-    if (code === Code.expiry && argumentCount === 0) args.push(new Span().of(Buffer.of(asTime)));
     operations.push(fromArguments(code, keys, args));
   }
   return operations;

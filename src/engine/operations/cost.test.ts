@@ -105,8 +105,6 @@ const anyOperation = fc.oneof(
   any(Code.version, 2),
   any(Code.inspect, 1),
   any(Code.scan, 0, fc.constant({ numbers: [0, 9], values: [bytes("")] })),
-  any(Code.flush, 0, fc.constant({ numbers: [0, 9] })),
-  any(Code.randomKey, 0, fc.constant({ numbers: [0.5] })),
   any(Code.size, 0),
   ...anyOfMembers(),
   ...anyOfBits(),

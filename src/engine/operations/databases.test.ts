@@ -1,7 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { orphansIn } from "../../../tests/support/node/orphans.ts";
-import { Feature } from "../../config/features.ts";
 import { freeInvalidated } from "../../node/backup/exported-partition.ts";
 import { HotKeys } from "../../node/partition/hot-keys.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
@@ -90,7 +89,7 @@ test.each([
   const { fragments } = store;
   expect(fragments).toBeGreaterThan(1);
   run(operation(Code.setAdd, [key(flushed)], { names: values }));
-  run(clearOf(flushed, Feature.databases));
+  run(clearOf(flushed));
   expect([run(sizeOf(flushed)), run(sizeOf(other))]).toEqual([0, 1]);
   freeInvalidated(store, 3, 1);
   expect([store.fragments, orphansIn(store)]).toEqual([fragments, 0]);

@@ -1,5 +1,4 @@
-/** Builds the operations that cover one database. For database 0 they have the form that older releases know. */
-import { Feature, supports } from "../../config/features.ts";
+/** Builds the operations that cover one database. */
 import { Invalidation } from "../../storage/invalidations.ts";
 import { spanOf } from "../../storage/span.ts";
 import { At } from "../arguments/fields.ts";
@@ -11,12 +10,11 @@ export const clearAll: Operation = operation(Code.invalidate, [], {
   name: noBytes,
 });
 
-export function clearOf(database: number, featureLevel: number): Operation {
-  if (database === 0 && !supports(featureLevel, Feature.databases)) return clearAll;
+export function clearOf(database: number): Operation {
   return operation(Code.invalidate, [], { flags: Invalidation.clearDatabase, name: Buffer.of(database) });
 }
 
-/** The same clear, which watchers see even if the partition is empty. Needs `Feature.losslessWatches`. */
+/** The same clear, which watchers see even if the partition is empty. */
 export function reported({ flags, values }: Operation): Operation {
   return operation(Code.invalidate, [], { flags, name: values[At.invalidate.name]!, isReported: noBytes });
 }
@@ -42,7 +40,7 @@ export function scanOf(
   });
 }
 
-/** As {@link scanOf}, for entries in the given `State`s. Needs `Feature.scanByState`. */
+/** As {@link scanOf}, for entries in the given `State`s. */
 export function scanOfStates(
   database: number,
   cursor: number,
@@ -60,7 +58,7 @@ export function scanOfStates(
   });
 }
 
-/** Makes a scan leave out unrestorable entries. Needs `Feature.unrestorableTag`. */
+/** Makes a scan leave out unrestorable entries. */
 export function withoutUnrestorable(scan: Operation): Operation {
   const length = At.scan.hidesUnrestorable + 1;
   return { ...scan, values: Array.from({ length }, (_, i) => scan.values[i] ?? spanOf(noBytes)) };

@@ -64,7 +64,7 @@ export function mayMatch(store: PartitionStore, isWatched: boolean, { values, fl
     : store.mayHavePrefix(values[At.invalidate.name]!);
 }
 
-/** Flags: an {@link Invalidation}. `isReported` needs `Feature.losslessWatches`. */
+/** Flags: an {@link Invalidation}. */
 export const invalidate: Execute = (space, request) => {
   const { values, flags } = request;
   if (!clearKinds.includes(flags)) return invalidateTags(space, request);

@@ -39,7 +39,6 @@ test("an operation reassembles only the part of a large value that it returns", 
   ];
   for (const [code, given] of ofLarge) execute(space, atomicBatchOf([byPosition(code, [large], given)]));
   execute(space, byPosition(Code.scan, [], { numbers: [0, 100], values: [Buffer.from("*")] }));
-  execute(space, byPosition(Code.randomKey, [], { numbers: [0] }));
   const gathered = parts.mock.calls.reduce((sum, [, first, end]) => sum + end - first, 0);
   expect(gathered).toBeLessThanOrEqual(10);
   expect(store.valueLength(large, 0)).toBe(valueBytes);

@@ -190,7 +190,7 @@ describe("key operations", () => {
     expect(pair.get("k")).toBe("2");
   });
 
-  test("scan and flush cover all keys, page by page", () => {
+  test("scan covers all keys, page by page", () => {
     const pair = new Pair();
     pair.run(...Array.from({ length: 500 }, (_, i) => setOf(bytes(`key:${i}`), bytes("v"))));
     const seen: unknown[] = [];
@@ -203,12 +203,7 @@ describe("key operations", () => {
       cursor = next;
     }
     expect(seen.sort()).toEqual(Array.from({ length: 10 }, (_, i) => `key:${i}`));
-    expect(pair.one(Code.randomKey, [], { numbers: [0.999999] })).toMatch(/^key:/);
     expect(pair.one(Code.size, [])).toBe(500);
-    for (let cursor = 0; cursor < cursorEnd; ) {
-      cursor = pair.one(Code.flush, [], { numbers: [cursor, 100] }) as number;
-    }
-    expect([pair.owner.size, pair.one(Code.randomKey, [], { numbers: [0.5] })]).toEqual([0, null]);
   });
 });
 
@@ -305,7 +300,7 @@ test.each([0, 3])("a find keeps the flags %i in a message of its own, as when it
     byPosition(Code.nearFind, [bytes("k")], { flags, numbers: [7] }),
   ];
   const encoded = Buffer.alloc(operationsSizeBytes(finds));
-  // Without flags, it has the size that earlier releases expect.
+  // Flags of 0 are left out.
   expect([putOperations(encoded, 0, finds), encoded.length]).toEqual(flags === 0 ? [45, 45] : [55, 55]);
   expect(decodeOperations(encoded)).toMatchObject([
     { flags, numbers: [] },

@@ -28,8 +28,6 @@ const released: readonly (readonly [code: number, name: string, form: string, fi
   [19, "guard", "n", "versions[]"],
   [20, "inspect", "", ""],
   [21, "scan", "nnv", "cursor count pattern type? database? states? hidesUnrestorable?"],
-  [22, "flush", "nn", "cursor count"],
-  [23, "randomKey", "n", "position"],
   [24, "size", "v", "database?"],
   [25, "script", "v", "sha args[]"],
   [26, "limit", "n", "sizeBytes"],

@@ -8,7 +8,6 @@ import { countBits, findBit } from "./bitmaps/bit-ranges.ts";
 import * as cost from "./cost.ts";
 import * as sketches from "./hyperloglog/sketches.ts";
 import { invalidate, invalidateTags } from "./invalidate.ts";
-import { randomKey } from "./legacy-random-key.ts";
 import { evaluate, script } from "./scripts/scripts.ts";
 import * as turns from "./turns.ts";
 import * as collections from "./types/collections.ts";
@@ -101,8 +100,6 @@ const rows: Readonly<Record<keyof typeof Code, Definition>> = {
   inspect: row("read", keys.inspect),
   describe: row("read", describe, cost.ofDescription),
   scan: row("read", keys.scan, cost.ofFound),
-  flush: row("free", keys.flush, cost.ofFound),
-  randomKey: row("read", randomKey, cost.ofFound),
   size: row("read", keys.size),
   script: row("add", script, cost.ofScript),
   limit: row("read", () => null),

@@ -26,7 +26,7 @@ export const backedCacheMethod: unique symbol = Symbol.for("ringcache.backedCach
 const readRules: ReadRules<Negative> = { ifNegative: negative, needsMetadata: true };
 
 /**
- * Besides the errors of a `Cache`, every method throws UPGRADE_INCOMPLETE until an upgrade from a release without backed caches has finished. A method that loads also
+ * Besides the errors of a `Cache`, a method that loads
  * throws FACTORY_FAILED and FACTORY_TIMEOUT, and a write throws MEMORY_FULL once unsaved entries fill a quarter of `maxMemory`.
  */
 export class BackedCache<V = unknown> {
@@ -151,7 +151,6 @@ export class BackedCache<V = unknown> {
     const { handle, runtime } = this.#scope.host;
     const timeoutMs = call?.timeout === undefined ? handle.requestDeadlineMs : timeoutMsOf(call.timeout);
     await keptAlive(runtime, this.#scope.joined(call));
-    this.#scope.requireSupport();
     await this.#within(this.#saver.flush(timeoutMs), call?.signal && { signal: call.signal }, "unknown");
   }
 

@@ -1,6 +1,5 @@
 /** The scope of a backed cache, whose keys no other API can name. */
 import { RingcacheError } from "../../base/errors.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { backedPrefixOf, prefixBytes } from "../../storage/databases.ts";
 import { requireKey } from "../encoding/keys.ts";
@@ -28,16 +27,5 @@ export class BackedScope<V> extends Scope<V> {
     if (sizeBytes <= sizeBytesMax) return Buffer.concat([this.#keyPrefix, Buffer.from(key)]);
     const message = `a key of "${this.namespace}" must be at most ${sizeBytesMax} bytes of UTF-8, not ${sizeBytes}`;
     throw new RingcacheError("KEY_TOO_LONG", message);
-  }
-
-  get isSupported(): boolean {
-    return supports(this.host.handle.facts.featureLevel, Feature.backedCaches);
-  }
-
-  /** Requires a node that has joined. */
-  requireSupport(): void {
-    if (this.isSupported) return;
-    const message = `backedCache needs feature level ${Feature.backedCaches}: see \`ringcache upgrade\``;
-    throw new RingcacheError("UPGRADE_INCOMPLETE", message);
   }
 }

@@ -70,7 +70,6 @@ export class Loader<V> {
   }
 
   async #ask(name: string, waitMs: number): Promise<Loaded> {
-    this.#scope.requireSupport();
     const terms = { call: ++this.#calls, lifeMs: loadMsMax, waitMs, eager: 0, waitsForLoad: true };
     return await this.#scope.execute(loadOf(this.#scope.key(name), terms), copyOfLoaded);
   }

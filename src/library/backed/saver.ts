@@ -75,7 +75,6 @@ export class Saver<V> implements Flushable {
 
   /** Requires a node that has joined. */
   async flush(timeoutMs: number, retryMs = timeoutMs): Promise<void> {
-    if (!this.#scope.isSupported) return;
     const runtime = this.#runtime;
     const retriesEndMs = runtime.monotonicMs() + retryMs;
     const all = Array.from({ length: this.#scope.host.handle.facts.partitionCount }, (_, i) => i);
@@ -138,7 +137,7 @@ export class Saver<V> implements Flushable {
       const nodes = handle.joining === undefined ? handle.nodeCount : 1;
       await sleep(this.#runtime, Math.min(Math.max(nodes * searchMs.perNode, searchMs.min), searchMs.max));
       if (unsaved.isStopping || unsaved.savers.get(namespace) !== this) return;
-      if (handle.joining !== undefined || !this.#scope.isSupported) continue;
+      if (handle.joining !== undefined) continue;
       const reports = await handle.unsaved().catch(() => []);
       const { partitions = [] } = reports.find(({ name }) => name === namespace) ?? {};
       const overdue = partitions.filter(

@@ -2,7 +2,6 @@
 import { messageOf } from "../../base/errors.ts";
 import { InFlight } from "../../base/in-flight.ts";
 import { keptAlive } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { onProcessExit } from "../../process/process-exit.ts";
 import type { BackedCacheStatus } from "../../reports/report.ts";
 import { backedStatusOf } from "../../reports/unsaved-report.ts";
@@ -56,8 +55,7 @@ export class UnsavedWrites {
 
   /** Requires a node that has joined. */
   async statuses(): Promise<BackedCacheStatus[]> {
-    const isSupported = supports(this.#handle.facts.featureLevel, Feature.backedCaches);
-    const reports = isSupported ? (await this.#handle.unsaved()).map(backedStatusOf) : [];
+    const reports = (await this.#handle.unsaved()).map(backedStatusOf);
     const none = { unsaved_entries: 0, unsaved_bytes: 0, failing_entries: 0, oldest_unsaved_seconds: 0 };
     return Array.from(
       this.savers.keys(),

@@ -1,6 +1,5 @@
 /** The read with which `getOrSet` begins. If it misses at the owner, it also serves as the first load request. */
 
-import { Feature, supports } from "../../config/features.ts";
 import type { Operation } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { isLoaded, type Loaded, type LoadTerms, readOrLoadOf } from "../../engine/operations/types/loads.ts";
@@ -35,12 +34,10 @@ export class FirstRead implements ReadRules<Negative> {
   /** Sends the read with one short attempt. After a failure, `KeyLoad` retries, falls back or reports the error. */
   send<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined> {
     const scope = this.#scope;
-    const { breaker, handle } = scope.host;
+    const { breaker } = scope.host;
     const { timeout, hardTimeout = scope.defaults?.hardTimeout } = this.#options;
     const attemptMs =
       timeout === undefined ? breaker.slowMs : Math.min(breaker.slowMs, timeoutMsOf(timeout) / 2);
-    if (!supports(handle.facts.featureLevel, Feature.readOrLoad))
-      return scope.execute(read, decode, undefined, attemptMs);
     const terms = {
       call: this.#loads.nextCall(),
       lifeMs: hardTimeoutMsOf(hardTimeout),

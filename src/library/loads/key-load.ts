@@ -264,18 +264,15 @@ export class KeyLoad<V> {
     const { forceFresh, retryAfterMs } = this.#rules;
     const call = await this.#newCall(found);
     const limit = (): SharingLimit =>
-      this.#isConfirmed || this.#loads.supportedBasis(call.basis) === Basis.source
-        ? {}
-        : { onlyBefore: token };
+      this.#isConfirmed || call.basis === Basis.source ? {} : { onlyBefore: token };
     let value: V | undefined;
     try {
       value = await this.#runFactory(call);
     } catch (thrown) {
       const error = thrown as RingcacheError;
       if (found !== undefined && !forceFresh) this.#reportError(error, "factory");
-      const basis = this.#loads.supportedBasis(call.basis);
       this.#isConfirmed = await this.#loads
-        .fail(this.#key, token, error, retryAfterMs, basis)
+        .fail(this.#key, token, error, retryAfterMs, call.basis)
         .catch(() => false);
       return { kind: "failed", error, ...limit() };
     }
@@ -304,7 +301,7 @@ export class KeyLoad<V> {
     previous: Found | undefined,
   ): Promise<Found | undefined> {
     const { forceFresh, negativeTtlMs } = this.#rules;
-    const basis = this.#loads.supportedBasis(call.basis);
+    const { basis } = call;
     const changesNothing =
       value === undefined && previous === undefined && negativeTtlMs === 0 && !forceFresh;
     if (call.isSkipped || changesNothing) {

@@ -5,7 +5,6 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import { microtask } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { nameOf } from "../../engine/keyspace/key-name.ts";
 import { Code, type Operation, ofKey, type Request } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
@@ -16,7 +15,7 @@ import {
   storedOf,
   wasRemoved,
 } from "../../engine/operations/types/entries.ts";
-import { Basis, Status, type Token } from "../../engine/operations/types/load-completion.ts";
+import { type Basis, Status, type Token } from "../../engine/operations/types/load-completion.ts";
 import {
   type Abandonment,
   abandonOf,
@@ -116,15 +115,9 @@ export class SharedLoads {
     });
   }
 
-  /** Asks for the right to load the value, whatever is stored or being loaded. Throws UPGRADE_INCOMPLETE. */
+  /** Asks for the right to load the value, whatever is stored or being loaded. */
   async force(key: Buffer, lifeMs: number): Promise<Loaded> {
     if (this.#host.handle.joining !== undefined) await this.#joined(key);
-    if (!supports(this.#host.handle.facts.featureLevel, Feature.forcedLoads)) {
-      throw new RingcacheError(
-        "UPGRADE_INCOMPLETE",
-        `forceFresh needs feature level ${Feature.forcedLoads}: see \`ringcache upgrade\``,
-      );
-    }
     return await this.#sendLoad(key, {
       call: this.nextCall(),
       lifeMs,
@@ -143,10 +136,7 @@ export class SharedLoads {
     answer
       .then(({ status, token }) => {
         if (status !== Status.granted) return undefined;
-        const outcome = supports(this.#host.handle.facts.featureLevel, Feature.readOrLoad)
-          ? "declined"
-          : "refused";
-        return this.abandon(key, token, { outcome });
+        return this.abandon(key, token, { outcome: "declined" });
       })
       .catch(() => {});
   }
@@ -187,13 +177,6 @@ export class SharedLoads {
     });
   }
 
-  /** Returns `basis`, or `Basis.source` if the cluster's feature level doesn't support other values. */
-  supportedBasis(basis: Basis): Basis {
-    return basis === Basis.source || supports(this.#host.handle.facts.featureLevel, Feature.removalWindows)
-      ? basis
-      : Basis.source;
-  }
-
   /** Completes the load by sending its value to the owner. For the result, see `completeLoad`. */
   complete(key: Buffer, put: Operation): Promise<ReturnType<typeof storedOf>> {
     return this.#sendGuarded(key, put, storedOf);
@@ -217,9 +200,7 @@ export class SharedLoads {
 
   /** Reports the factory's failure to the owner. For `backoffMs`, see {@link Abandonment}. */
   fail(key: Buffer, token: Token, error: RingcacheError, backoffMs: number, basis: Basis): Promise<boolean> {
-    const mayPassCause =
-      error.cause !== undefined && supports(this.#host.handle.facts.featureLevel, Feature.failureCauses);
-    const cause = mayPassCause ? encodeThrown(error.cause) : undefined;
+    const cause = error.cause === undefined ? undefined : encodeThrown(error.cause);
     return this.abandon(key, token, { outcome: "failed", message: error.message, cause, backoffMs, basis });
   }
 

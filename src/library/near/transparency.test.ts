@@ -7,7 +7,6 @@ import { requestsDuring, untilSilent } from "../../../tests/support/library-requ
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { defaultNodeConfig } from "../../config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
-import { Code } from "../../engine/keyspace/operation.ts";
 import { CacheNode } from "../../node/node.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { silentLog } from "../../telemetry/log.ts";
@@ -112,23 +111,6 @@ test("entry returns nothing from the near cache after the wall clock has jumped 
   runtime.wallOffsetMs += 3_600_000;
   await runtime.advance(1);
   expect(await cache.entry("key")).toBeUndefined();
-});
-
-test("below feature level 6, reads have no flags and still find stale entries", async () => {
-  const { cache, handle } = await clockedCache();
-  const facts = { ...handle.facts, featureLevel: 5 };
-  vi.spyOn(handle, "facts", "get").mockReturnValue(facts);
-  await cache.set("key", 1, { stale: "1h" });
-  await cache.expire("key");
-  const execute = vi.spyOn(handle, "execute");
-  expect([await cache.get("key"), await cache.has("key"), (await cache.entry("key"))?.value]).toEqual([
-    undefined,
-    false,
-    1,
-  ]);
-  expect(execute.mock.calls.map(([request]) => request)).toMatchObject(
-    [Code.nearFind, Code.exists, Code.find].map((code) => ({ code, flags: 0 })),
-  );
 });
 
 test("random calls have the same results, expiries and counts with and without the near cache", async () => {

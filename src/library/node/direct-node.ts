@@ -25,7 +25,6 @@ import { PendingInvalidations } from "../near/pending-invalidations.ts";
 import { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
 import { fitsInOneMember } from "./cache-size.ts";
-import { invalidationForLevel } from "./invalidation.ts";
 import { Joining } from "./joining.ts";
 import type { NodeFacts, NodeHandle } from "./node-handle.ts";
 
@@ -103,7 +102,6 @@ export class DirectNode implements NodeHandle {
       clusterName: ring.config.platform,
       clusterId: ring.map.history?.id ?? ring.incarnation,
       partitionCount: ring.config.partitions,
-      featureLevel: ring.featureLevel,
       sharesWindow,
       slowLogThresholdMs: slowLog.thresholdMs,
       stranded: ring.stranded,
@@ -222,7 +220,7 @@ export class DirectNode implements NodeHandle {
       this.#invalidations.count(request, -1);
       done(error, result, node);
     };
-    this.node.execute(invalidationForLevel(request, this.node.ring.featureLevel), ended, deadlineMs);
+    this.node.execute(request, ended, deadlineMs);
   }
 
   #start({ runtime, log, startTimeoutMs, start, starting }: UnstartedNode): void {

@@ -27,7 +27,6 @@ export interface NodeFacts {
   /** Equal for all nodes of one cluster. */
   readonly clusterId: string;
   readonly partitionCount: number;
-  readonly featureLevel: number;
   /** See `sharesWindow` in `node/partition-host/window-handover.ts`. */
   readonly sharesWindow: boolean;
   /** Infinity if the slow log is disabled. */

@@ -1,6 +1,5 @@
 /** One process's exchanges with the owner of a rate-limit counter. Each request reports the calls answered locally. */
 import { RingcacheError } from "../../base/errors.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { countOf, type WindowCount, windowCountOf } from "../../engine/operations/types/rate-limits.ts";
@@ -8,7 +7,7 @@ import type { NodeHandle } from "../node/node-handle.ts";
 import { EarlyCalls } from "./early-calls.ts";
 import { type Instant, instantOf, LocalWindow, type Reading, type Rule } from "./local-window.ts";
 
-export type CounterNode = Pick<NodeHandle, "runtime" | "facts" | "nodeCount" | "execute">;
+export type CounterNode = Pick<NodeHandle, "runtime" | "nodeCount" | "execute">;
 
 export interface CountedCall {
   /** The call's position in its window, or the owner's failure. */
@@ -48,10 +47,6 @@ export class LocalCounter {
     return this.#table.node;
   }
 
-  get #hasEarlyCalls(): boolean {
-    return supports(this.#node.facts.featureLevel, Feature.earlyCalls);
-  }
-
   /** Drops the state of windows that have ended, and returns whether the counter is now empty. */
   expire(now: Instant): boolean {
     if (this.inFlight > 0) return false;
@@ -69,7 +64,7 @@ export class LocalCounter {
       const sum = window.take(rule, inFlight, early.held, now);
       return sum === undefined ? undefined : { sum, resetAt: resetAtOf(window.reading) };
     }
-    if (inFlight > 0 || !this.#hasEarlyCalls || !this.#table.reserveCall()) return undefined;
+    if (inFlight > 0 || !this.#table.reserveCall()) return undefined;
     const sum = early.take(Math.floor((rule.limit * rule.tolerance) / this.#node.nodeCount), now.wallMs);
     return sum === undefined ? undefined : { sum, resetAt: early.resetAt };
   }
@@ -81,7 +76,7 @@ export class LocalCounter {
     const calls = window?.unsent ?? 0;
     const report = calls === 0 ? undefined : { calls, windowId: known!.windowId };
     const sent = instantOf(this.#node.runtime);
-    const early = this.#hasEarlyCalls ? this.early.report(sent.wallMs) : undefined;
+    const early = this.early.report(sent.wallMs);
     markSent(window, calls);
     this.inFlight++;
     let counted: WindowCount;
@@ -91,7 +86,7 @@ export class LocalCounter {
       // Repeating a report that may have been counted could deny a call that is within the limit.
       if (wasRefused(error)) {
         markSent(window, -calls);
-        if (early !== undefined) this.early.refused(early);
+        this.early.refused(early);
       }
       throw error;
     } finally {

@@ -19,10 +19,10 @@ const counterKey = "rate-limit:3600000:ip";
 
 let owner: TestCache;
 let runtime: ManualRuntime;
-/** Tests of a known window use level 6, at which a process learns it with its first call. */
-let featureLevel: number;
+/** Without memory for early calls, a process learns a window with its first call. Tests of a known window rely on that. */
+let hasEarlyCalls: boolean;
 beforeEach(async () => {
-  featureLevel = 6;
+  hasEarlyCalls = false;
   owner = await createTestCache();
   // Waits until every partition is active, so that requests are executed as they arrive.
   await owner.clear();
@@ -40,14 +40,11 @@ class Process extends DirectNode {
 
   constructor() {
     super({ node: owner.node, runtime, release: async () => {} });
+    if (!hasEarlyCalls) this.host.counters.reserveCall = () => false;
   }
 
   override get nodeCount(): number {
     return 4;
-  }
-
-  override get facts() {
-    return { ...super.facts, featureLevel };
   }
 
   override execute(request: Request, done: Done): void {
@@ -73,7 +70,7 @@ function advance(ms: number): Promise<void> {
   return runtime.advance(ms);
 }
 
-test("below level 7, a process with a tolerance sends its first call, and then one after each allowance", async () => {
+test("without early calls, a process with a tolerance sends its first call, and then one after each allowance", async () => {
   const one = new Process();
   const first = await one.cache.rateLimit("ip", general);
   expect(await one.cache.rateLimit("ip", general)).toEqual({ ...first, remaining: 998 });
@@ -220,10 +217,10 @@ test("a test cache ignores the tolerance, so a reset takes effect at once", asyn
   }
 });
 
-test.each([6, 7])(
-  "at level %i, the bound holds and no call within the limit is denied, however requests are reordered or lost",
-  async (level) => {
-    featureLevel = level;
+test.each(["without", "with"])(
+  "%s early calls, the bound holds and no call within the limit is denied, however requests are reordered or lost",
+  async (preposition) => {
+    hasEarlyCalls = preposition === "with";
     const options = { ...general, limit: 60, tolerance: 0.2 };
     const step = fc.record({
       process: fc.nat(3),
@@ -263,7 +260,7 @@ test.each([6, 7])(
   },
 );
 
-describe("from level 7", () => {
+describe("with early calls", () => {
   const minute = { window: "1m" } as const;
   const fourProcesses = () => Array.from({ length: 4 }, () => new Process());
   /** Like `advance`, without the sweeps. */
@@ -272,7 +269,7 @@ describe("from level 7", () => {
     runtime.stall(ms);
   };
   beforeEach(() => {
-    featureLevel = 7;
+    hasEarlyCalls = true;
   });
 
   test("a subject within its allowance never causes a message or a counter, and is then forgotten", async () => {

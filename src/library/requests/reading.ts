@@ -3,7 +3,6 @@
  * locally return without a promise.
  */
 
-import { Feature, supports } from "../../config/features.ts";
 import { Code, getOf, type Operation, ofKey, operation } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import {
@@ -98,7 +97,7 @@ function readWithMetadata<V, N>(
       ? scope.codec.decodeResult(found, name)
       : scope.near!.keep(name, pendingRead, found);
   };
-  const request = findOperationOf(scope, key, pendingRead);
+  const request = findOperationOf(key, pendingRead);
   return (rules.send?.(request, decode) ?? scope.execute(request, decode, call)) as Promise<
     V | N | undefined
   >;
@@ -110,7 +109,7 @@ export function exists<V>(scope: Scope<V>, name: string, call?: CallOptions): bo
   if (nearEntry !== undefined) return !nearEntry.isNegative;
   const { near } = scope;
   const key = scope.key(name);
-  const isAdmitted = near?.admits(name, Detail.existence) === true && supportsFindFlags(scope);
+  const isAdmitted = near?.admits(name, Detail.existence) === true;
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
   if (pendingRead === undefined) return scope.execute(ofKey(Code.exists, key), isOne, call);
   const decode = (result: Result): boolean => {
@@ -120,7 +119,7 @@ export function exists<V>(scope: Scope<V>, name: string, call?: CallOptions): bo
     if (typeOf(found.flags) === Type.string) near!.keepExistence(name, pendingRead, found);
     return !isNegative(found);
   };
-  return scope.execute(findOperationOf(scope, key, pendingRead, FindFlag.withoutValue), decode, call);
+  return scope.execute(findOperationOf(key, pendingRead, FindFlag.withoutValue), decode, call);
 }
 
 /** Returns the entry even if it is stale. Never uses an eventual near cache. May throw synchronously. */
@@ -131,8 +130,7 @@ export function readRecord<V>(scope: Scope<V>, name: string, call?: CallOptions)
   if (nearEntry !== undefined && (nearEntry.record?.expiresAt ?? Infinity) > host.runtime.wallMs())
     return nearEntry.record;
   const key = scope.key(name);
-  // Without the flags, an owner answers a tracked read of a stale entry as if it were missing.
-  const isAdmitted = near?.admits(name, Detail.record) === true && supportsFindFlags(scope);
+  const isAdmitted = near?.admits(name, Detail.record) === true;
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
   const askedAtMs = host.runtime.monotonicMs();
   const decode = (result: Result): Read<EntryRecord> => {
@@ -152,28 +150,19 @@ export function readRecord<V>(scope: Scope<V>, name: string, call?: CallOptions)
     return isPacked(found) ? codec.unpack(found).then(keep) : keep(found.value);
   };
   return scope.execute(
-    findOperationOf(scope, key, pendingRead, FindFlag.withStale),
+    findOperationOf(key, pendingRead, FindFlag.withStale),
     decode,
     call,
   ) as Read<EntryRecord>;
 }
 
 /** The {@link FindFlag}s in `wanted` apply only to a read for the near cache. */
-function findOperationOf(
-  scope: Scope<unknown>,
-  key: Buffer,
-  pendingRead: PendingRead | undefined,
-  wanted = 0,
-): Operation {
+function findOperationOf(key: Buffer, pendingRead: PendingRead | undefined, wanted = 0): Operation {
   if (pendingRead === undefined) return ofKey(Code.find, key);
-  const flags = supportsFindFlags(scope) ? wanted | FindFlag.withNegative : 0;
+  const flags = wanted | FindFlag.withNegative;
   return pendingRead.session === undefined
     ? operation(Code.find, [key], { flags })
     : operation(Code.nearFind, [key], { flags, reader: pendingRead.session });
-}
-
-function supportsFindFlags({ host }: Scope<unknown>): boolean {
-  return supports(host.handle.facts.featureLevel, Feature.findFlags);
 }
 
 /** Whether a refresh may be due. The owner decides, by the same rule. */

@@ -1,7 +1,6 @@
 /** One attempt to update a key: a read, the callbacks of a batch of calls, and one conditional write. */
 import { backoff } from "../../base/backoff.ts";
 import { sleep, type Timer } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { endTurnOf, takeTurnOf } from "../../engine/operations/turns.ts";
@@ -203,8 +202,9 @@ export class Attempt<V> {
   }
 }
 
+/** Before the join, calls don't queue for turns, so that each waits for the join with its own deadline. */
 export function hasTurns({ host }: Scope<unknown>): boolean {
-  return host.handle.joining === undefined && supports(host.handle.facts.featureLevel, Feature.turns);
+  return host.handle.joining === undefined;
 }
 
 function ownFound(result: Result): Found | undefined {

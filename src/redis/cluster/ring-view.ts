@@ -1,6 +1,5 @@
 /** The part of the ring that the Redis server needs to answer as a Redis Cluster. */
 import type { NodeConfig } from "../../config/config.ts";
-import type { Coordination } from "../../coordination/coordination.ts";
 import type { Mesh } from "../../ring/mesh/mesh.ts";
 import type { PartitionMap } from "../../ring/partition-map/partition-map.ts";
 
@@ -8,13 +7,10 @@ import type { PartitionMap } from "../../ring/partition-map/partition-map.ts";
 export interface RingView {
   readonly nodeId: string;
   readonly config: Pick<NodeConfig, "platform">;
-  readonly coordination: Pick<Coordination, "openChannel">;
   readonly mesh: Mesh;
   readonly map: PartitionMap;
   /** Nodes without partitions. */
   readonly clients?: PartitionMap["members"];
-  /** The feature level that all members support: see `config/features.ts`. */
-  readonly featureLevel: number;
   partitionFor(key: Buffer): number;
   nodeForPartition(partition: number): string;
   /** Whether this node may execute the partition's operations in the current tick. */

@@ -218,22 +218,3 @@ test("keys of 64 KiB work through every node, and replicas have the databases", 
     await survivor.dbsize(),
   ]).toEqual(["3", 1, "OK", 0]);
 });
-
-test("below feature level 3, other databases and the empty key are refused", async () => {
-  const { cache, send } = await start();
-  vi.spyOn(cache.node.ring, "featureLevel", "get").mockReturnValue(2);
-  const refused = "-ERR this cache has one database, 0; use key prefixes";
-  expect(await send("SET a 1", "MOVE a 1", "COPY a b DB 1", "GET ")).toEqual([
-    "+OK",
-    refused,
-    refused,
-    "-ERR the key is empty",
-  ]);
-  expect(await send("SELECT 1", "FLUSHDB", "GET a", "SELECT 0", "DBSIZE")).toEqual([
-    refused,
-    refused,
-    refused,
-    "+OK",
-    ":1",
-  ]);
-});

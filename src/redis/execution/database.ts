@@ -2,19 +2,11 @@
  * Which databases a connection may use; `registry/stored-keys.ts` maps their keys. Some clients ignore a failed SELECT, and
  * their FLUSHDB would empty another application's database. Such a connection is refused until a SELECT succeeds.
  */
-import { Feature, supports } from "../../config/features.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 import { copyDatabases, parseDatabase } from "../registry/stored-keys.ts";
-import { notAnInteger } from "../resp/numbers.ts";
-import type { RedisContext, Session } from "./session.ts";
+import type { Session } from "./session.ts";
 
-const oneDatabase = "ERR this cache has one database, 0; use key prefixes";
 const noDatabaseSelected = "ERR no database is selected: SELECT or SWAPDB failed on this connection";
-
-/** True until the node has joined: clients send SELECT only once, before they wait for LOADING to end. */
-export function hasDatabases({ ring }: RedisContext): boolean {
-  return ring === undefined || supports(ring.featureLevel, Feature.databases);
-}
 
 /** Returns an error message if the request names an unavailable database, or if an earlier one did. */
 export function databaseRefusal(
@@ -23,13 +15,9 @@ export function databaseRefusal(
   args: readonly Buffer[],
 ): string | undefined {
   const { name } = spec;
-  const isEnabled = hasDatabases(session.context);
-  const hasFailedSelect = session.hasFailedSelect || (session.database !== 0 && !isEnabled);
-  if (hasFailedSelect && !runsAfterFailedSelect(session, spec))
-    return isEnabled ? noDatabaseSelected : oneDatabase;
+  if (session.hasFailedSelect && !runsAfterFailedSelect(session, spec)) return noDatabaseSelected;
   const named = databasesOf(name, args)?.map(parseDatabase);
   if (named === undefined || named.every((database) => database === 0)) return undefined;
-  if (!isEnabled) return named.includes(notAnInteger) ? notAnInteger : oneDatabase;
   if (session.isClusterAware) {
     return `ERR ${name === "copy" ? "Copying to another database" : name.toUpperCase()} is not allowed in cluster mode`;
   }

@@ -11,7 +11,7 @@ import { keyPositions, positionsOf } from "../registry/key-positions.ts";
 import { keysRefusal } from "../registry/stored-keys.ts";
 import type { RequestParser } from "../resp/parser.ts";
 import { clusterRefusal } from "./cluster-refusal.ts";
-import { databaseRefusal, hasDatabases } from "./database.ts";
+import { databaseRefusal } from "./database.ts";
 import { permissionRefusal } from "./permission.ts";
 import type { Session } from "./session.ts";
 
@@ -137,7 +137,7 @@ export function admissionError(
     return "ERR Command not allowed inside a transaction";
   }
   if (spec.hasKeys) {
-    const refused = keysRefusal(spec, args, hasDatabases(session.context));
+    const refused = keysRefusal(spec, args);
     if (refused !== undefined) return refused;
     if (session.isClusterAware) {
       const keys = (keyPositions(spec, args) ?? []).map((i) => args[i]!);

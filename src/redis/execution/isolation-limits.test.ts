@@ -1,6 +1,8 @@
-/** Tests how slot locks interact with other APIs, slow clients, size and memory limits, and older releases. */
+/** Tests how slot locks interact with other APIs, slow clients, and size and memory limits. */
+
 import { once } from "node:events";
 import { connect } from "node:net";
+import { Redis } from "ioredis";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { holdLocks } from "../../../tests/support/redis/held-locks.ts";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
@@ -11,7 +13,10 @@ import { Code, ofKey, setOf } from "../../engine/keyspace/operation.ts";
 import { startHttp } from "../../http/server.ts";
 import type { CacheNode } from "../../node/node.ts";
 import { WaitingRoom } from "../../node/routing/waiting-room.ts";
-import { silentLog as log } from "../../telemetry/log.ts";
+import { ServiceSlot } from "../../node/service-slot.ts";
+import { silentLog as log, silentLog } from "../../telemetry/log.ts";
+import { Via } from "../../telemetry/metrics/operations.ts";
+import { startRedis } from "../server/server.ts";
 
 const mib = 1024 ** 2;
 
@@ -108,3 +113,19 @@ test.each([
     expect([await client.dbsize(), locking.mock.calls.length]).toEqual([2 * keys, isLocked ? 2 : 0]);
   },
 );
+
+test("before the join, a command that needs locks fails with LOADING", async () => {
+  const { port, close } = await startRedis({
+    ...{ host: "127.0.0.1", port: 0, log: silentLog, runtime },
+    service: new ServiceSlot("joiner", Via.redis),
+    ring: () => undefined,
+  });
+  const client = new Redis(port, "127.0.0.1", { enableReadyCheck: false });
+  onTestFinished(() => {
+    client.disconnect();
+    return close();
+  });
+  const members = Array.from({ length: 100_000 }, (_, i) => i);
+  for (const reply of [client.flushall(), client.sadd("set", members), client.multi().flushdb().exec()])
+    await expect(reply).rejects.toThrow(/^LOADING joiner is still joining/);
+});

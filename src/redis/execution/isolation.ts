@@ -3,16 +3,15 @@
  * buffered, and its writes are rolled back before a restart or if it replies with a limit error.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { limitPrefix } from "../../engine/keyspace/result.ts";
 import { LockScope } from "../../node/transactions/lock-scope.ts";
 import type { Transaction } from "../../node/transactions/transaction.ts";
-import type { Transactions } from "../../node/transactions/transactions.ts";
 import { keyPositions } from "../registry/key-positions.ts";
 import { ReplyWriter } from "../resp/writer.ts";
 import type { Attempt, Call, Handler } from "./call.ts";
+import { whyNotJoined } from "./once-joined.ts";
 import { ReplyBuffer } from "./reply-buffer.ts";
-import type { Queued, RedisContext } from "./session.ts";
+import type { Queued } from "./session.ts";
 
 const mib = 1024 * 1024;
 /** Beyond these, locks would stall most other clients or keep too much memory from eviction. */
@@ -39,29 +38,25 @@ export interface Isolated {
   readonly handler: Handler;
 }
 
-/** Undefined until the node has joined and every member supports slot locks. */
-export function transactionsOf({ service, ring }: RedisContext): Transactions | undefined {
-  return supports(ring?.featureLevel ?? 0, Feature.transactions) ? service.transactions : undefined;
-}
-
 /** The handler, under locks on its command's keys. */
 export function isolated(handler: Handler, isolation: Isolation = "strict"): Handler {
   return (call) => isolate(call, { isolation, requests: [{ spec: call.spec!, args: call.args }], handler });
 }
 
-/** If the call is already in a transaction, the handler joins it. */
+/** If the call is already in a transaction, the handler joins it. Before the node has joined, the call fails. */
 export function isolate(call: Call, work: Isolated): void {
-  const transactions = transactionsOf(call.context);
-  if (call.attempt !== undefined || transactions === undefined) {
-    if (work.isolation === "strict") call.attempt?.transaction.requireIsolation();
+  if (call.attempt !== undefined) {
+    if (work.isolation === "strict") call.attempt.transaction.requireIsolation();
     work.handler(call);
     return;
   }
   call.isMultiStep = true;
-  run(call, work, transactions).catch((thrown) => call.session.fail(thrown));
+  run(call, work).catch((thrown) => call.session.fail(thrown));
 }
 
-async function run(call: Call, work: Isolated, transactions: Transactions): Promise<void> {
+async function run(call: Call, work: Isolated): Promise<void> {
+  const { transactions } = call.context.service;
+  if (transactions === undefined) return call.fail(whyNotJoined(call.context)!);
   const scope = await scopeOf(call, work);
   if (scope === undefined) return work.handler(call);
   let last: BufferedAttempt | undefined;

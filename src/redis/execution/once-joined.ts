@@ -19,7 +19,7 @@ export function onceJoined(handler: Handler): Handler {
   return (call) => attempt(call, joinWaitMs);
 }
 
-function whyNotJoined({ service, ring }: RedisContext): RingcacheError | undefined {
+export function whyNotJoined({ service, ring }: RedisContext): RingcacheError | undefined {
   try {
     if (ring === undefined) service.requireReady();
     return undefined;

@@ -5,7 +5,6 @@
  */
 
 import type { Runtime } from "../../base/runtime.ts";
-import { thisRelease } from "../../config/release.ts";
 import type { Operation } from "../../engine/keyspace/operation.ts";
 import { isFailure, isOverLimit, type Result } from "../../engine/keyspace/result.ts";
 import type { RingView } from "../cluster/ring-view.ts";
@@ -25,13 +24,13 @@ import { type Target, writeResult, writeWhole } from "./write-result.ts";
 export type Planner = (
   args: readonly Buffer[],
   nowMs: number,
-  ring: Pick<RingView, "partitionFor" | "featureLevel">,
+  ring: Pick<RingView, "partitionFor">,
   runtime: Pick<Runtime, "random">,
   session?: Session,
 ) => Plan | string | undefined;
 
 /** A placeholder until the node has joined, before which no operation can execute. */
-const noRing = { partitionFor: () => 0, featureLevel: thisRelease.level };
+const noRing = { partitionFor: () => 0 };
 
 export function planOf(
   client: Call | Session,

@@ -22,11 +22,10 @@ const holdsTooMuch = `ERR OPERATION_TOO_LARGE the result of a command is limited
 
 /** The steps write their reply to `call.out`, after the last one that can fail. */
 export function stepwise(stepsOf: (call: Call) => Steps): Handler {
-  return (call) => runSteps(call, stepsOf(call), () => call.end());
+  return (call) => runSteps(call, stepsOf(call));
 }
 
-/** After an error, it ends the call instead of calling `then`. */
-export function runSteps<T>(call: Call, steps: Steps<T>, then: (value: T) => void): void {
+function runSteps(call: Call, steps: Steps): void {
   let heldBytes = 0;
   const finish = (end: () => void): void => {
     call.hold(-heldBytes);
@@ -36,7 +35,7 @@ export function runSteps<T>(call: Call, steps: Steps<T>, then: (value: T) => voi
   const advance = (previous: Result): void => {
     const next = steps.next(previous);
     const step = next.done === true ? undefined : next.value;
-    if (next.done === true) finish(() => then(next.value));
+    if (next.done === true) finish(() => call.end());
     else if (step === undefined) resume(null);
     else if ("failure" in step) finish(() => call.error(step.failure));
     else if ("holdBytes" in step) hold(step.holdBytes);
@@ -66,11 +65,6 @@ export function* checked<T extends Result>(result: Result): Steps<T> {
 /** Executes the operation, and ends the command if it fails. */
 export function* ask<T extends Result>(operation: Operation): Steps<T> {
   return yield* checked<T>(yield operation);
-}
-
-/** The write, with other keyspace notifications. Labels need the same feature level as locks. */
-export function labelled(call: Call, write: Operation, events: Events): Operation[] {
-  return call.attempt === undefined ? [write] : [write, labelOf(write, events)];
 }
 
 /** Executes the chunks of one write under a lock. Only the first that changes the key sends a notification. */

@@ -1,16 +1,13 @@
-/** Pub/sub between nodes in this process, whose links and store channel can be manipulated. */
+/** Pub/sub between nodes in this process, whose links can be manipulated. */
 import { afterEach, expect, test, vi } from "vitest";
 import { expectReceived, numbered, PubSubClients } from "../../../tests/support/redis/pubsub.ts";
 import { systemRuntime as runtime, sleep } from "../../base/runtime.ts";
 import { defaultNodeConfig, type Role } from "../../config/config.ts";
-import { thisRelease } from "../../config/release.ts";
-import type { Coordination } from "../../coordination/coordination.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { CacheNode } from "../../node/node.ts";
 import { ServiceSlot } from "../../node/service-slot.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import type { Transport } from "../../peers/transport.ts";
-import { finishUpgradeMethod } from "../../ring/coordinator/coordinator-calls.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { type Log, silentLog } from "../../telemetry/log.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
@@ -21,9 +18,6 @@ const clients = new PubSubClients();
 
 interface NodeOptions {
   readonly role?: Role;
-  readonly level?: number;
-  /** Absent: the store has no channels. */
-  readonly channelDelayMs?: number;
   /** Called when the Redis port is open, before the node joins. */
   readonly beforeJoin?: (port: number) => Promise<void>;
 }
@@ -45,7 +39,7 @@ class Network {
   readonly #transport = new MemoryTransport(runtime);
 
   async start(id: string, options: NodeOptions = {}): Promise<Node> {
-    const { role = "member", level = thisRelease.level, channelDelayMs, beforeJoin } = options;
+    const { role = "member", beforeJoin } = options;
     const warnings: string[] = [];
     const log: Log = { ...silentLog, warn: ({ event }) => warnings.push(event) };
     const service = new ServiceSlot(id, Via.redis);
@@ -63,8 +57,7 @@ class Network {
     cache = await CacheNode.start({
       scripts: service.scripts,
       config: { ...defaultNodeConfig, ...config },
-      about: { ...thisRelease, level },
-      coordination: this.#coordination(channelDelayMs),
+      coordination: new MemoryCoordination(this.#store),
       transport: this.#transportOf(id),
       runtime,
       log,
@@ -85,14 +78,6 @@ class Network {
   async close(): Promise<void> {
     await Promise.all(this.nodes.map(({ server }) => server.close()));
     await Promise.all(this.nodes.map(({ cache }) => cache.close()));
-  }
-
-  #coordination(delayMs: number | undefined): Coordination {
-    const coordination = new MemoryCoordination(this.#store);
-    const open = coordination.openChannel.bind(coordination);
-    const delayed: Coordination["openChannel"] = (name, receive) =>
-      open(name, (message) => runtime.after(delayMs!, () => receive(message)));
-    return Object.assign(coordination, { openChannel: delayMs === undefined ? undefined : delayed });
   }
 
   #transportOf(from: string): Transport {
@@ -129,34 +114,15 @@ function cut(...pairs: readonly string[]): Network["fault"] {
   return (from, to) => (pairs.includes(`${from}-${to}`) || pairs.includes(`${to}-${from}`) ? "drop" : "none");
 }
 
-test.for([3, 4])("without a store channel, messages use the links at feature level %i", async (level) => {
-  const member = await network.start("a", { level });
+test("a client node's message reaches the subscribers of a member and of another client", async () => {
+  const member = await network.start("a");
   const [one, two] = [
     await network.start("b", { role: "client" }),
     await network.start("c", { role: "client" }),
   ];
-  expect(one.cache.ring.featureLevel).toBe(level);
   const subscribers = await Promise.all([member, two].map(({ port }) => clients.subscribe(port, "news")));
   expect(await clients.connect(one.port).publish("news", "m:0")).toBe(2);
   await expectReceived(subscribers, ["m:0"]);
-});
-
-test("a slow store channel is not overtaken when the feature level rises, and no link is used before", async () => {
-  const channel = { channelDelayMs: 150 };
-  const old = await network.start("old", { ...channel, level: 3 });
-  const [from, to] = [await network.start("a", channel), await network.start("b", channel)];
-  const client = await network.start("c", { ...channel, role: "client" });
-  const subscribers = await Promise.all([to, client].map(({ port }) => clients.subscribe(port, "news")));
-  const stream = clients.stream(from.port, "news", "m");
-  await stream.advance(20);
-  expect(network.nodes.flatMap((node) => node.requests())).toEqual([]);
-  await old.cache.drain();
-  await old.cache.leave();
-  const { ring } = from.cache;
-  await expect.poll(() => ring.call(ring.coordinator, finishUpgradeMethod)).toBe(thisRelease.level);
-  await expect.poll(() => clients.connect(from.port).publish("news", "")).toBe(2);
-  await stream.advance(100);
-  await expectReceived(subscribers, await stream.stop());
 });
 
 test("a message is sent only to nodes with subscribers, and idle nodes send nothing", async () => {
@@ -298,22 +264,4 @@ test("a keyspace subscriber is disconnected if its node falls further behind tha
   const again = await clients.subscribe(to.port, "__keyevent@0__:set");
   await writer.set("key:0", "");
   await expectReceived([again], ["key:0"]);
-});
-
-test("a keyspace subscription from before feature level 5 stays connected, and then misses no event", async () => {
-  const old = await network.start("old", { level: 4 });
-  const [a, b] = [await network.start("a"), await network.start("b")];
-  await old.cache.leave();
-  const writer = clients.connect(a.port);
-  await writer.config("SET", "notify-keyspace-events", "E$");
-  const subscriber = await clients.subscribe(b.port, "__keyevent@0__:set");
-  const { ring } = a.cache;
-  await expect.poll(() => ring.call(ring.coordinator, finishUpgradeMethod)).toBe(thisRelease.level);
-  await expect.poll(() => b.cache.ring.featureLevel).toBe(thisRelease.level);
-  await subscriber.client.subscribe("__keyevent@0__:append");
-  const keys = numbered("k".repeat(2_000), 1_000);
-  await writer.mset(keys.flatMap((key) => [key, ""]));
-  await a.cache.leave();
-  await subscriber.client.unsubscribe("__keyevent@0__:set");
-  expect(subscriber.messages.length).toBe(keys.length);
 });

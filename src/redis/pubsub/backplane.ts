@@ -2,29 +2,19 @@
  * Connects this node's pub/sub with that of the other nodes. They announce their subscriber counts to each
  * other over the mesh, so a publisher can count the receivers in the cluster and send a message only to the
  * nodes that have some.
- *
- * Below the mesh's feature level, messages use the coordination store's channel instead, if it has one. A
- * node switches to the mesh once and never switches back. It first sends a marker after its last message on
- * the channel, and waits until the others have seen it: otherwise a message on the links could overtake one
- * on the channel.
  */
 import type { Timer } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
 import type { RingView } from "../cluster/ring-view.ts";
 import type { RedisContext } from "../execution/session.ts";
 import type { Announcements } from "./announcements.ts";
 import { BatchReply, decodeBatch, RequestType } from "./batch.ts";
-import { StoreChannel } from "./legacy-channel.ts";
 import { type Loss, LostTopics } from "./lost-topics.ts";
 import { PeerOutbox, stallMs } from "./outbox.ts";
 import type { PatternMatcher } from "./pattern-matcher.ts";
 import { RemoteNode } from "./remote-node.ts";
 import { answerMsMax, type Counts, type Question } from "./subscribers.ts";
 import { decodePublication, encodePublication, type Publication } from "./topics.ts";
-
-/** The marker is repeated for nodes that were not listening yet. */
-const markerIntervalMs = 50;
 
 export interface BackplaneOptions {
   readonly context: Pick<RedisContext, "log" | "runtime">;
@@ -58,38 +48,25 @@ export interface Audience {
 
 export class Backplane {
   readonly #options: BackplaneOptions;
-  readonly #channel: StoreChannel | undefined;
   /** By incarnation. */
   readonly #peers = new Map<string, Peer>();
-  /** `connecting`: commands wait until the other nodes' subscriptions are known, for at most {@link stallMs}. */
-  #state: "channel" | "connecting" | "links" = "channel";
+  /** Commands wait until the other nodes' subscriptions are known, for at most {@link stallMs}. */
+  #isConnecting = false;
   #waiting: (() => void)[] = [];
   #deadline: Timer | undefined;
-  #markerTimer: Timer | undefined;
   #sequence = 0;
 
   constructor(options: BackplaneOptions) {
     this.#options = options;
-    const { context, received, ring } = options;
-    const ended = (incarnation: string): void => this.#peers.get(incarnation)?.outbox.confirmChannelDrained();
-    this.#channel = StoreChannel.open(ring, context.runtime, { received, ended });
-    ring.mesh.attach({
+    const { mesh } = options.ring;
+    mesh.attach({
       started: () => this.#connect(),
       discovered: () => this.#checkConnected(),
       added: (peer) => this.#add(peer),
       removed: (peer) => this.#remove(peer),
       received: (request) => this.#serve(request),
     });
-    const startIfAllowed = (): void => {
-      if (this.#channel === undefined || supports(ring.featureLevel, Feature.mesh)) ring.mesh.start();
-    };
-    startIfAllowed();
-    if (!ring.mesh.isStarted) ring.on("map", startIfAllowed);
-  }
-
-  /** The store's channel, as long as messages are published on it. */
-  get channel(): StoreChannel | undefined {
-    return this.#state === "channel" ? this.#channel : undefined;
+    mesh.start();
   }
 
   /** The other nodes that use pub/sub. */
@@ -99,7 +76,7 @@ export class Backplane {
 
   /** Calls `then` once messages can be published and counted. Callers are resumed in order. */
   whenConnected(then: () => void): void {
-    if (this.#state === "connecting") this.#waiting.push(then);
+    if (this.#isConnecting) this.#waiting.push(then);
     else then();
   }
 
@@ -110,9 +87,7 @@ export class Backplane {
 
   /** Calls `then` once every node that responds knows this node's current subscriptions. */
   whenAnnounced(then: () => void): void {
-    const { channel } = this;
-    if (channel !== undefined) channel.whenListening(then);
-    else this.whenConnected(() => waitForAll(this.#outboxes, (one, done) => one.whenAnnounced(done), then));
+    this.whenConnected(() => waitForAll(this.#outboxes, (one, done) => one.whenAnnounced(done), then));
   }
 
   /** Yields whenever the caller may pause. */
@@ -145,10 +120,7 @@ export class Backplane {
 
   /** Calls `then` once this node has every message that the responding nodes have counted for it. */
   whenOthersFlushed(then: () => void): void {
-    const peers = supports(this.#options.ring.featureLevel, Feature.pubsubFlushAndLoss)
-      ? [...this.#peers.values()]
-      : [];
-    const responding = peers.filter(({ outbox }) => !outbox.isStalled);
+    const responding = [...this.#peers.values()].filter(({ outbox }) => !outbox.isStalled);
     const request = Buffer.of(RequestType.flush);
     waitForAll(responding, ({ identity }, done) => this.#request(identity, request, stallMs, done), then);
   }
@@ -182,7 +154,6 @@ export class Backplane {
   }
 
   #dropped(publication: Publication, outbox: PeerOutbox): void {
-    if (!supports(this.#options.ring.featureLevel, Feature.pubsubFlushAndLoss)) return;
     for (const peer of this.#peers.values()) if (peer.outbox === outbox) peer.lostTopics.add(publication);
   }
 
@@ -192,34 +163,22 @@ export class Backplane {
 
   #connect(): void {
     const { runtime } = this.#options.context;
-    this.#state = "connecting";
+    this.#isConnecting = true;
     this.#deadline?.cancel();
     this.#deadline = runtime.after(stallMs, () => runtime.soon(() => this.#connected()));
-    if (this.#channel?.wasUsed === true) this.#sendMarker(this.#channel);
     // The mesh has yet to add the peers that it already knows.
     runtime.soon(() => this.#checkConnected());
   }
 
-  #sendMarker(channel: StoreChannel): void {
-    const { context, ring } = this.#options;
-    channel.sendEndMarker(ring.mesh.self.incarnation);
-    this.#markerTimer?.cancel();
-    this.#markerTimer = context.runtime.after(markerIntervalMs, () => this.#sendMarker(channel));
-  }
-
   #checkConnected(): void {
-    if (this.#state !== "connecting" || !this.#options.ring.mesh.isDiscovered) return;
-    const mustDrain = this.#channel?.wasUsed === true;
-    const isReady = ({ node, outbox }: Peer): boolean =>
-      outbox.isStalled || (node.snapshot === "complete" && (node.hasDrainedChannel || !mustDrain));
+    if (!this.#isConnecting || !this.#options.ring.mesh.isDiscovered) return;
+    const isReady = ({ node, outbox }: Peer): boolean => outbox.isStalled || node.snapshot === "complete";
     if ([...this.#peers.values()].every(isReady)) this.#connected();
   }
 
   #connected(): void {
-    this.#state = "links";
+    this.#isConnecting = false;
     this.#deadline?.cancel();
-    this.#markerTimer?.cancel();
-    if (this.#channel !== undefined) this.#channel.wasUsed = false;
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const resume of waiting) resume();
@@ -281,7 +240,7 @@ export class Backplane {
     outbox.revive();
     const batch = decodeBatch(Buffer.from(payload));
     if (node.apply(batch)) {
-      for (const message of batch.messages) this.#options.received(decodePublication(message)!);
+      for (const message of batch.messages) this.#options.received(decodePublication(message));
       this.#checkConnected();
     }
     return Uint8Array.of(node.snapshot === "none" ? BatchReply.snapshotNeeded : BatchReply.ok);

@@ -6,7 +6,7 @@
  *     messages: u32 length | encoded publication
  */
 
-/** The first byte of a request. `flush` and `loss` need `Feature.pubsubFlushAndLoss`. */
+/** The first byte of a request. */
 export const RequestType = {
   batch: 0,
   /** A PUBSUB query. The rest is JSON. */
@@ -24,8 +24,6 @@ export const BatchFlag = {
   incomplete: 2,
   /** The sender has more subscriptions than it announces. */
   overflowed: 4,
-  /** The sender has received everything that the receiver published on the store's channel. */
-  channelDrained: 8,
 } as const;
 
 /** The reply's only byte. */

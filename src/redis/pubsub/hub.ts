@@ -10,7 +10,7 @@ import { mayCarryEvents, Notifications, permittedSubscribers } from "./notificat
 import { type PeerOutbox, stallMs } from "./outbox.ts";
 import { PatternMatcher } from "./pattern-matcher.ts";
 import { pusherOf } from "./push.ts";
-import { answer, type Counts, countMethod, namesBytesMax, type Question } from "./subscribers.ts";
+import { answer, namesBytesMax } from "./subscribers.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import {
   channelBytesMax,
@@ -62,9 +62,6 @@ export class Hub {
     const context = this.#context;
     const { ring } = context;
     if (ring === undefined || this.#backplane !== undefined) return this.#backplane;
-    const answerPeer = (question: Question): Promise<Counts> =>
-      answer(this.subscriptions, question, context.scheduler, namesBytesMax);
-    ring.handle(countMethod, answerPeer);
     this.#backplane = new Backplane({
       context,
       ring,
@@ -73,7 +70,7 @@ export class Hub {
       received: (publication) => this.deliver(publication),
       lost: (loss) => this.#lost(loss),
       whenSent: (then) => this.#whenSent(then),
-      answer: answerPeer,
+      answer: (question) => answer(this.subscriptions, question, context.scheduler, namesBytesMax),
     });
     return this.#backplane;
   }
@@ -139,8 +136,7 @@ export class Hub {
 
   /** The error for a message that can't be published. */
   refusalOf(publication: Publication): string | undefined {
-    const tooLarge = this.backplane?.channel?.refusalOf(publication);
-    return tooLarge ?? (publication.channel.length > channelBytesMax ? longChannel : undefined);
+    return publication.channel.length > channelBytesMax ? longChannel : undefined;
   }
 
   /**
@@ -153,20 +149,16 @@ export class Hub {
     then: (receivers: Receivers) => void,
     counted: readonly PeerOutbox[] = [],
   ): void {
-    this.whenConnected(() => {
-      const { backplane } = this;
-      const channel = backplane?.channel;
-      channel?.send(publication);
-      const links = channel === undefined ? backplane : undefined;
-      this.#deliveries.add(publication, this.#publishSteps(publication, links, counted, then));
-    });
+    this.whenConnected(() =>
+      this.#deliveries.add(publication, this.#publishSteps(publication, counted, then)),
+    );
   }
 
   /** For a caller that can't wait. The message is dropped if it would be refused, or if too many are waiting already. */
   publishDetached(publication: Publication): void {
     if (this.refusalOf(publication) !== undefined || this.#detachedBytes > queuedBytesMax) return;
     const sizeBytes = queuedSizeBytes(publication);
-    const copy = decodePublication(encodePublication(publication))!;
+    const copy = decodePublication(encodePublication(publication));
     this.#detachedBytes += sizeBytes;
     this.whenConnected(() => {
       this.#detachedBytes -= sizeBytes;
@@ -229,17 +221,17 @@ export class Hub {
 
   *#publishSteps(
     publication: Publication,
-    links: Backplane | undefined,
     counted: readonly PeerOutbox[],
     then: (receivers: Receivers) => void,
   ): Generator<Action, Action> {
     const local = yield* this.#sends(publication);
-    if (links === undefined) return () => then({ local, remote: 0, outboxes: [] });
-    const audience = yield* links.audienceOf(publication);
+    const { backplane } = this;
+    if (backplane === undefined) return () => then({ local, remote: 0, outboxes: [] });
+    const audience = yield* backplane.audienceOf(publication);
     const outboxes =
       counted.length === 0 ? audience.outboxes : [...new Set([...counted, ...audience.outboxes])];
     return () =>
-      links.send(publication, outboxes, () => then({ local, remote: audience.receivers, outboxes }));
+      backplane.send(publication, outboxes, () => then({ local, remote: audience.receivers, outboxes }));
   }
 
   /**

@@ -4,7 +4,6 @@
  */
 
 import { messageOf } from "../../base/errors.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { type Change, ChangeKind } from "../../node/watches/change.ts";
 import type { Watcher } from "../../node/watches/watcher.ts";
 import { clientKey, databaseCount, databaseOf } from "../../storage/databases.ts";
@@ -113,7 +112,7 @@ export class Notifications {
             { event: "notifications-ended", error: messageOf(error) },
             "keyspace notifications stopped until the next subscription",
           );
-          this.#lost();
+          this.#hub.disconnect(mayCarryEvents);
         })
         .finally(begun);
     });
@@ -126,7 +125,7 @@ export class Notifications {
     let hasBegun = false;
     const handle = ({ kind, name, event }: Change): void => {
       if (kind !== ChangeKind.gap) this.#notify(name, event!);
-      else if (hasBegun) this.#lost();
+      else if (hasBegun) this.#hub.disconnect(mayCarryEvents);
       else {
         hasBegun = true;
         begun();
@@ -142,12 +141,6 @@ export class Notifications {
         }
       }
     }
-  }
-
-  /** Older owners report a gap for every partition that moves, which is no reason to disconnect. */
-  #lost(): void {
-    if (supports(this.#context.ring!.featureLevel, Feature.losslessWatches))
-      this.#hub.disconnect(mayCarryEvents);
   }
 
   #notify(key: string, event: string): void {

@@ -106,11 +106,6 @@ export class PeerOutbox {
     this.#awaitAcknowledgement(stallMs);
   }
 
-  confirmChannelDrained(): void {
-    this.#flags |= BatchFlag.channelDrained;
-    this.#schedule();
-  }
-
   /** Calls `then` once the receiver has all changes announced so far. */
   whenAnnounced(then: () => void): void {
     const { queued } = this.#changes;

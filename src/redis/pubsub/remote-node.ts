@@ -9,8 +9,6 @@ export class RemoteNode {
   readonly shards = new Map<string, number>();
   /** How much of its snapshot has arrived. */
   snapshot: "none" | "partial" | "complete" = "none";
-  /** Whether the remote node has received everything that this node published on the coordination store's channel. */
-  hasDrainedChannel = false;
   readonly #matcher: PatternMatcher;
   #isOverflowed = false;
   #sequence = 0;
@@ -29,7 +27,6 @@ export class RemoteNode {
     if (sequence <= this.#sequence) return false;
     this.#sequence = sequence;
     this.#isOverflowed = (flags & BatchFlag.overflowed) !== 0;
-    this.hasDrainedChannel ||= (flags & BatchFlag.channelDrained) !== 0;
     const beginsSnapshot = (flags & BatchFlag.snapshot) !== 0;
     if (beginsSnapshot) this.clear();
     else if (this.snapshot === "none") return true;

@@ -3,8 +3,6 @@
 import type { Scheduler } from "../../base/scheduler.ts";
 import { globOf, globWork } from "../../input/glob.ts";
 
-/** The ring method that carries the queries while pub/sub uses the coordination store's channel. */
-export const countMethod = "redis.subscriptions";
 /** A node that doesn't answer within this time is omitted from the result. */
 export const answerMsMax = 500;
 /** The limit on the names in an answer to another node. Further names are omitted. */

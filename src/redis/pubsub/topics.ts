@@ -23,7 +23,7 @@ export interface Publication {
   readonly isShard: boolean;
 }
 
-export const publicationHeaderBytes = 4;
+const publicationHeaderBytes = 4;
 /** Added to the length of a sharded channel's name. */
 const shardBit = 0x8000_0000;
 
@@ -34,12 +34,10 @@ export function encodePublication({ channel, message, isShard }: Publication): B
   return Buffer.concat([header, channel, message]);
 }
 
-/** Returns views of `bytes`, or undefined if they are not a publication. */
-export function decodePublication(bytes: Buffer): Publication | undefined {
-  if (bytes.length < publicationHeaderBytes) return undefined;
+/** Returns views of `bytes`. */
+export function decodePublication(bytes: Buffer): Publication {
   const length = bytes.readUInt32BE(0);
   const isShard = length >= shardBit;
   const end = publicationHeaderBytes + (isShard ? length - shardBit : length);
-  if (end > bytes.length) return undefined;
   return { channel: bytes.subarray(publicationHeaderBytes, end), message: bytes.subarray(end), isShard };
 }

@@ -21,22 +21,17 @@ export function copyDatabases(args: readonly Buffer[]): Buffer[] {
 }
 
 /** Returns an error message if one of the client's keys can't be stored. */
-export function keysRefusal(
-  spec: CommandSpec,
-  args: readonly Buffer[],
-  mayBeEmpty = true,
-): string | undefined {
-  if (spec.onlyKey > 0) return keyRefusal(args[spec.onlyKey]!, mayBeEmpty);
+export function keysRefusal(spec: CommandSpec, args: readonly Buffer[]): string | undefined {
+  if (spec.onlyKey > 0) return keyRefusal(args[spec.onlyKey]!);
   // An invalid key count is reported by the handler.
   for (const i of keyPositions(spec, args) ?? []) {
-    const refused = keyRefusal(args[i]!, mayBeEmpty);
+    const refused = keyRefusal(args[i]!);
     if (refused !== undefined) return refused;
   }
   return undefined;
 }
 
-function keyRefusal(key: Buffer, mayBeEmpty: boolean): string | undefined {
-  if (key.length === 0 && !mayBeEmpty) return "ERR the key is empty";
+function keyRefusal(key: Buffer): string | undefined {
   if (key.length > keySizeBytesMax) return longKey;
   return hasPrefix(key) ? "ERR this key prefix is reserved for internal use" : undefined;
 }

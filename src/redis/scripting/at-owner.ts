@@ -4,7 +4,6 @@
  * is rolled back and escalates, which means that it runs again under slot locks (see `under-locks.ts`).
  */
 
-import { Feature, supports } from "../../config/features.ts";
 import { At } from "../../engine/arguments/fields.ts";
 import type { Keyspace, ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import { Code, type Operation, operation } from "../../engine/keyspace/operation.ts";
@@ -95,10 +94,6 @@ export class OwnerRunner implements ScriptRunner {
     this.#commandOut = new ReplyWriter(environment.context.buffers, 2, 0);
   }
 
-  get #allHaveThreads(): boolean {
-    return supports(this.#ring.featureLevel, Feature.scriptThreads);
-  }
-
   run(space: Keyspace, operation: Operation): Result {
     const { keys, values, flags } = operation;
     const host = new OwnerHost(this.#environment, this.#ring, space, operation, this.#commandOut);
@@ -133,7 +128,7 @@ export class OwnerRunner implements ScriptRunner {
     else if (failure === undefined) {
       if (outputBytes(space) + out.size > outputBytesMax) failure = needsLocks;
     } else if (host.commands > manyCommands) failure = tooMuchWork;
-    else if (!isAlone || !this.#allHaveThreads) failure = needsLocks;
+    else if (!isAlone) failure = needsLocks;
     if (failure === undefined) {
       savepoint.release();
       space.scriptReplyBytes += out.size;

@@ -4,7 +4,6 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, tes
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
-import { thisRelease } from "../../config/release.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { User } from "../../users/user.ts";
 import { Users } from "../../users/users.ts";
@@ -183,11 +182,4 @@ test("a stopping owner refuses new scripts, which then run at the client's node"
     300,
     ["probe", "run"],
   ]);
-});
-
-test("nothing is forwarded before the feature level has risen", async () => {
-  const older = await MemoryCluster.start(config, 2, { about: { ...thisRelease, level: 3 } });
-  onTestFinished(() => older.close());
-  const calls = watchCalls(older);
-  expect([await older.client().eval(increments, 1, keyAt(older, 1), ...args), calls]).toEqual([300, []]);
 });

@@ -5,7 +5,6 @@
  * its first write. A script that only reads ends there, and runs at the client's node instead if the probe fails.
  */
 import { RingcacheError } from "../../base/errors.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { memberOf } from "../../ring/partition-map/partition-map.ts";
 import { everybody } from "../../users/user.ts";
 import type { Call } from "../execution/call.ts";
@@ -22,7 +21,7 @@ export function forwardingTarget(call: Call, { keys, args }: Evaluation): string
   // A transaction's locks, tracked keys and redirects belong to the client's connection.
   if (call.attempt !== undefined || call.session.tracking !== undefined || call.isClusterAware)
     return undefined;
-  if (ring === undefined || !supports(ring.featureLevel, Feature.scriptForwarding)) return undefined;
+  if (ring === undefined) return undefined;
   if ([...keys, ...args].reduce((sum, { length }) => sum + 4 + length, 0) > forwardedBytesMax)
     return undefined;
   const owner = memberOf(ring.map, ring.nodeForPartition(ring.partitionFor(keys[0]!)));

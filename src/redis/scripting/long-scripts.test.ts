@@ -3,7 +3,6 @@ import { once } from "node:events";
 import type { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
-import { thisRelease } from "../../config/release.ts";
 import { mayChange } from "../../engine/operations/execute.ts";
 import { lockOperationOf, optionsIn, TokenFlag } from "../../node/protocol/lock-wire.ts";
 import { Transaction } from "../../node/transactions/transaction.ts";
@@ -227,11 +226,4 @@ test("long strings that differ in a few bytes don't collide", async () => {
   );
   expect(await redis.eval(`return #redis.call("lrange", KEYS[1], 0, -1)`, 1, "l")).toBe(500);
   expect(thread).not.toHaveBeenCalled();
-});
-
-test("long scripts and TIME work before the feature level has risen", async ({ onTestFinished }) => {
-  const older = await MemoryCluster.start({ partitions: 16 }, 2, { about: { ...thisRelease, level: 3 } });
-  onTestFinished(() => older.close());
-  const script = `redis.call("time") for i = 1, 300 do redis.call("set", "k" .. i, i) end return redis.call("dbsize")`;
-  expect(await older.client().eval(script, 0)).toBe(300);
 });

@@ -1,8 +1,7 @@
 /** A script that has changed many keys of one partition is rolled back in pages. */
 import type { Redis } from "ioredis";
-import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
-import { thisRelease } from "../../config/release.ts";
 import { Code } from "../../engine/keyspace/operation.ts";
 import { Compensated } from "../../engine/keyspace/rollback.ts";
 
@@ -81,14 +80,3 @@ test.each([1, 2, 3])(
     expect(await redis.mget("{a}second", "{a}target")).toContain("2");
   },
 );
-
-test("before the feature level has risen, a rollback is one write", async () => {
-  const older = await MemoryCluster.start({ partitions: 4 }, 1, { about: { ...thisRelease, level: 3 } });
-  onTestFinished(() => older.close());
-  const client = older.client();
-  await fill(client);
-  const pages = watchPages(older);
-  await expect(client.eval(script, 0)).rejects.toThrow(/exceeded its memory limit$/);
-  expect(new Set(pages)).toEqual(new Set([Compensated.whole]));
-  await expectUnchanged(client);
-});

@@ -1,6 +1,6 @@
 /** A Redis server's scripts: its cache, and the places where they run. See `docs/contributing/internals/scripts.md`. */
 import { keptAlive, sleep } from "../../base/runtime.ts";
-import { aboutOf, type Member, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
+import { aboutOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Call } from "../execution/call.ts";
 import type { CommandDefinitions } from "../execution/command-definition.ts";
 import type { RedisContext } from "../execution/session.ts";
@@ -39,11 +39,6 @@ export function scriptingOf(context: RedisContext): Scripting | undefined {
   return byContext.get(context);
 }
 
-/** Before 0.5.0, only a Redis Cluster address shows that a member has a Redis server. */
-function runsScripts(member: Member): boolean {
-  return aboutOf(member).runsScripts ?? member.redisCluster !== undefined;
-}
-
 export class Scripting {
   readonly cache: ScriptCache;
   readonly #environment: Environment;
@@ -70,7 +65,7 @@ export class Scripting {
 
   /** Whether every member can run scripts on its partitions. */
   runsEverywhere(map: PartitionMap): boolean {
-    if (map !== this.#map) this.#runsEverywhere = map.members.every(runsScripts);
+    if (map !== this.#map) this.#runsEverywhere = map.members.every((member) => aboutOf(member).runsScripts);
     this.#map = map;
     return this.#runsEverywhere;
   }

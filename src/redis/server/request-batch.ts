@@ -211,9 +211,8 @@ export class RequestBatch {
     const key = new Key().of(parser.buffer, parser.from(1), parser.to(1));
     const isValid =
       key.length > 0 && key.length <= keySizeBytesMax && !hasPrefix(key.bytes, key.from, key.to);
-    const isPlain = isValid && knowsAllOperations(connection);
-    if (isPlain && connection.database !== 0) key.of(storedKey(connection.database, key.buffer));
-    const operation = isPlain ? command.operation(key, parser) : undefined;
+    if (isValid && connection.database !== 0) key.of(storedKey(connection.database, key.buffer));
+    const operation = isValid ? command.operation(key, parser) : undefined;
     if (operation === undefined) return this.plan(connection, parser.args());
     this.#batch.addOperation(operation);
     return this.#add(connection, command, this.#batch.count - 1, parser.requestBytes, parser);
@@ -241,7 +240,6 @@ export class RequestBatch {
   /** Adds a request if its plan is one operation on one key. `args` starts with the command name. */
   plan(connection: Requester, args: readonly Buffer[]): Taken {
     const { context } = connection;
-    if (!knowsAllOperations(connection)) return Taken.no;
     if (this.#isFull) return Taken.full;
     const spec = commandOf(context.commands, args);
     if (typeof spec === "string") return Taken.no;
@@ -436,8 +434,4 @@ export class RequestBatch {
 /** The group for the connection's next reply; undefined if the reply can be written immediately. */
 function groupOf(connection: Requester): ReplyGroup | undefined {
   return connection.group ?? (connection.isDirect ? undefined : connection.startGroup());
-}
-
-function knowsAllOperations({ context }: Requester): boolean {
-  return context.ring !== undefined;
 }

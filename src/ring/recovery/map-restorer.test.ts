@@ -78,7 +78,6 @@ class FaultyCoordination implements Coordination {
   answerAs: Coordination["answerAs"] = (name) => this.#inner.answerAs(name);
   seek: Coordination["seek"] = (name) => this.#inner.seek(name);
   localHost: Coordination["localHost"] = () => this.#inner.localHost();
-  openChannel: Coordination["openChannel"] = (name, receive) => this.#inner.openChannel(name, receive);
 
   onStatus(): () => void {
     return () => {};

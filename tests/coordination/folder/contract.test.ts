@@ -16,5 +16,5 @@ coordinationContract(
       end: async () => rmSync(path, { recursive: true }),
     };
   },
-  { ttl: false, channels: false },
+  { ttl: false },
 );

@@ -79,10 +79,9 @@ afterAll(async () => {
   await server?.stop();
 });
 
-coordinationContract("postgres", () => setUp(server.url), { ttl: false, channels: false });
+coordinationContract("postgres", () => setUp(server.url), { ttl: false });
 coordinationContract("postgres through PgBouncer", () => setUp(`${transactionPooler.url}?pgbouncer=true`), {
   ttl: false,
-  channels: false,
   presence: false,
 });
 

@@ -146,7 +146,9 @@ test("calls made before a background join wait for it, keep their order and are 
     changes.next(),
   ];
   const none = cache.keys({ prefix: "none" }).next();
+  const limited = [0, 0.5].map((tolerance) => cache.rateLimit("ip", { limit: 1, window: "1h", tolerance }));
   await nats.restart();
+  expect(await Promise.all(limited)).toMatchObject([{ allowed: true }, { allowed: false }]);
   expect(await Promise.all(early)).toEqual([
     undefined,
     2,

@@ -8,13 +8,12 @@ import { RingcacheError } from "../../../src/base/errors.ts";
 import type {
   Bucket,
   BucketOptions,
-  Channel,
   Coordination,
   CoordinationStatus,
   Presence,
   StoreEndpoint,
 } from "../../../src/coordination/coordination.ts";
-import { requireBucketName, requireKey, requireMessage } from "../../../src/coordination/names.ts";
+import { requireBucketName, requireKey } from "../../../src/coordination/names.ts";
 import { SimBucket } from "./sim-bucket.ts";
 import type { SimNode } from "./sim-runtime.ts";
 import type { PresenceResponder, SimStore, StoreClient } from "./sim-store.ts";
@@ -102,28 +101,6 @@ export class SimCoordination implements Coordination, StoreClient, PresenceRespo
       this.#buckets.add(bucket);
       return bucket;
     });
-  }
-
-  /** Channels have no faults of their own, because no guarantee depends on them. */
-  openChannel(name: string, receive: (message: Uint8Array) => void): Channel {
-    requireBucketName(name);
-    const receivers = this.store.channels.get(name) ?? new Set();
-    this.store.channels.set(name, receivers);
-    const own = (message: Uint8Array): void => {
-      if (this.isLinkUp) receive(message);
-    };
-    receivers.add(own);
-    return {
-      ready: Promise.resolve(),
-      send: (message) => {
-        requireMessage(message);
-        if (!this.isLinkUp) return false;
-        const copy = message.slice();
-        for (const one of receivers) if (one !== own) this.store.sim.schedule(1, () => one(copy));
-        return true;
-      },
-      close: () => void receivers.delete(own),
-    };
   }
 
   answerAs(name: string): () => void {

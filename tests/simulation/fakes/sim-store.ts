@@ -217,7 +217,6 @@ export class SimStore {
   readonly random: Random;
   readonly clients = new Set<StoreClient>();
   /** Subscribers by channel. */
-  readonly channels = new Map<string, Set<(message: Uint8Array) => void>>();
   /** Presence responders by name. */
   readonly responders = new Map<string, PresenceResponder>();
   readonly #buckets = new Map<string, SimBucketState>();

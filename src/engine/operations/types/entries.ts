@@ -66,9 +66,9 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
   readonly basis?: Basis;
   /** Records when the value was stored, so that readers can tell its age. */
   readonly isDated?: boolean;
-  /** The entry is never evicted, and counts against the exempt share. Ignored without `Feature.exemptEntries`. */
+  /** The entry is never evicted, and counts against the exempt share. */
   readonly isExempt?: boolean;
-  /** The entry is a rate-limit counter, which overrides `isExempt`. Ignored without `Feature.counterEntries`. */
+  /** The entry is a rate-limit counter, which overrides `isExempt`. */
   readonly isCounter?: boolean;
   /** For an update: the ticket of its turn, or 0 without one. See `engine/operations/turns.ts`. */
   readonly turn?: number | undefined;
@@ -335,7 +335,7 @@ export function isNegative({ flags }: Pick<Found, "flags">): boolean {
   return (flags & Flag.nothing) !== 0;
 }
 
-/** Options of {@link find} and {@link nearFind}. They need `Feature.findFlags`. */
+/** Options of {@link find} and {@link nearFind}. */
 export const FindFlag = { withNegative: 1, withStale: 2, withoutValue: 4 } as const;
 
 /**

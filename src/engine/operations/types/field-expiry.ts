@@ -14,7 +14,7 @@ import type { Execute } from "./strings.ts";
 
 /** Flag of {@link hashExpire} that removes the fields' expiry. */
 export const persists = 16;
-/** Flag of {@link hashExpiry} that selects {@link nearestExpiries}. Needs `Feature.fieldExpiryTracking`. */
+/** Flag of {@link hashExpiry} that selects {@link nearestExpiries}. */
 export const nearest = 2;
 
 /** Per-field result codes. */

@@ -37,7 +37,7 @@ const entriesMax = 1_000;
  * Limits the pages that a scan skips because they hold only fragments or other databases. This many take a
  * few milliseconds.
  */
-export const fragmentPagesMax = 64;
+const fragmentPagesMax = 64;
 /** Overhead per fragment: its key, header and index slot. */
 const fragmentBytes = 50;
 /** The {@link globWork} budget, about a millisecond. */
@@ -228,27 +228,6 @@ export const scan: Execute = (space, { numbers, values }) => {
     next = space.store.scan(next, Math.min(count, entriesMax), nowMs, visit, database);
   }
   return [next, found];
-};
-
-/** Removes one page of entries and returns the next cursor. */
-export const flush: Execute = (space, { numbers }) => {
-  const cursor = numbers[At.flush.cursor]!;
-  const count = numbers[At.flush.count]!;
-  const found: Buffer[] = [];
-  let sizeBytes = 0;
-  const next = space.store.scan(
-    cursor,
-    Math.min(count, entriesMax),
-    Number.NEGATIVE_INFINITY,
-    (key, entry) => {
-      found.push(Buffer.from(key));
-      sizeBytes += key.length;
-      // Removing a large collection may take as long as the rest of the page.
-      return sizeBytes < foundBytesMax && !isLarge(entry.flags);
-    },
-  );
-  for (const key of found.map(keyOf)) if (!space.store.isUnsaved(key)) space.delete(key);
-  return next;
 };
 
 /** Returns the database's entry count, including expired entries not yet removed. */

@@ -38,7 +38,7 @@ export const Status = {
 } as const;
 export type Status = (typeof Status)[keyof typeof Status];
 
-/** What a factory has read. The numbers are sent over the wire, with `Feature.removalWindows`. */
+/** What a factory has read. The numbers are sent over the wire. */
 export const Basis = {
   /** Nothing from the cache. */
   source: 0,

@@ -42,7 +42,7 @@ export interface LoadRequest {
   readonly eager: number;
   /** Wait for the load even if there is a stale value. */
   readonly waitsForLoad: boolean;
-  /** The caller loads even if there is a fresh value, or a running load. Needs `Feature.forcedLoads`. */
+  /** The caller loads even if there is a fresh value, or a running load. */
   readonly isForced?: boolean;
   /** The session of a reader that will keep the result in its near cache; absent otherwise. */
   readonly reader?: number | undefined;
@@ -272,7 +272,7 @@ export interface Abandonment {
   readonly outcome: keyof typeof Outcome;
   readonly basis?: Basis;
   readonly message?: string;
-  /** See {@link Loaded.cause}. Needs `Feature.failureCauses`. */
+  /** See {@link Loaded.cause}. */
   readonly cause?: string | undefined;
   /** Backoff before the next load, which applies only while there is a stale value. */
   readonly backoffMs?: number;

@@ -9,7 +9,7 @@ import { countOf } from "./rate-limits.ts";
 const key = Buffer.from("counter");
 const expiry = fromNow(60_000);
 const text = (value: string) => Buffer.from(value);
-/** What releases before feature level 6 send for a call. */
+/** The basic operations that are equivalent to counting a call. */
 const batch = [
   putOf(key, text("0"), { expiry, isCounter: true, if: "absent" }),
   operation(Code.add, [key], { delta: 1 }),
@@ -27,13 +27,13 @@ test.each<[string, Operation[]]>([
   ["the largest integer", [setOf(key, text("9223372036854775807"), expiry)]],
   ["text", [setOf(key, text("seven"), 0)]],
   ["a set", [operation(Code.setAdd, [key], { names: [text("7")] })]],
-])("a call that finds %s has the result and effect of the earlier releases' batch", (_, before) => {
-  const [old, current] = [new PartitionPair(), new PartitionPair()];
-  for (const pair of [old, current]) {
+])("a call that finds %s has the result and effect of the basic operations", (_, before) => {
+  const [basic, current] = [new PartitionPair(), new PartitionPair()];
+  for (const pair of [basic, current]) {
     for (const part of before) pair.run(part);
     pair.nowMs += 1_000;
   }
-  const [, sum, , ttlMs] = old.run(...batch);
-  expect(current.run(countOf(key, expiry))).toEqual([[sum, ttlMs, old.nowMs + Number(ttlMs), 0]]);
-  expect(current.run(ofKey(Code.find, key))).toEqual(old.run(ofKey(Code.find, key)));
+  const [, sum, , ttlMs] = basic.run(...batch);
+  expect(current.run(countOf(key, expiry))).toEqual([[sum, ttlMs, basic.nowMs + Number(ttlMs), 0]]);
+  expect(current.run(ofKey(Code.find, key))).toEqual(basic.run(ofKey(Code.find, key)));
 });

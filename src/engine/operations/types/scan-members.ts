@@ -102,7 +102,7 @@ export const encoding: Execute = (space, { keys }) => {
 };
 
 /** The encoding that Redis uses for a string written by a single SET. */
-export function encodingOfValue(value: Span): string {
+function encodingOfValue(value: Span): string {
   if (value.length <= integerBytesMax && integerOf(value.buffer) !== undefined) return "int";
   return value.length <= 44 ? "embstr" : "raw";
 }

@@ -3,7 +3,6 @@
 import type { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, type Timer, untilNext } from "../../../base/runtime.ts";
 import type { NodeConfig } from "../../../config/config.ts";
-import { Feature, supports } from "../../../config/features.ts";
 import { atomicBatchCode, type Request } from "../../../engine/keyspace/operation.ts";
 import { isWindowUpdate } from "../../../engine/operations/windows.ts";
 import type { Done } from "../../../node/protocol/answers.ts";
@@ -86,8 +85,6 @@ export class ThreadNode implements NodeHandle {
   readonly #tracker: ThreadTracker;
   readonly #requests: PendingRequests;
   readonly #link: ThreadLink;
-  /** The current thread's table, which the tracker gets once the feature level allows. */
-  #table: ValidityTable | undefined;
   #traces: OperationTraces | undefined;
   #usageTimer: Timer | undefined;
   #hasNewUsage = false;
@@ -114,7 +111,6 @@ export class ThreadNode implements NodeHandle {
       clusterName: config.platform,
       clusterId: "",
       partitionCount: config.partitions,
-      featureLevel: 0,
       sharesWindow: false,
       slowLogThresholdMs: Number.POSITIVE_INFINITY,
     };
@@ -302,7 +298,7 @@ export class ThreadNode implements NodeHandle {
       case "joined": {
         const { joining } = this;
         this.joining = undefined;
-        this.#table = event.table && new ValidityTable(event.table);
+        this.#tracker.table = event.table && new ValidityTable(event.table);
         this.#updateFacts(event.facts, event.nodeCount);
         joining?.succeed();
         this.#onStarted?.();
@@ -330,7 +326,6 @@ export class ThreadNode implements NodeHandle {
     this.facts = facts;
     this.nodeCount = nodeCount;
     this.#traces = undefined;
-    this.#tracker.table = supports(facts.featureLevel, Feature.nodeThread) ? this.#table : undefined;
   }
 
   #died(cause: RingcacheError): void {
@@ -345,8 +340,7 @@ export class ThreadNode implements NodeHandle {
   }
 
   #dropTable(): void {
-    this.#table?.dropAll();
-    this.#table = undefined;
+    this.#tracker.table?.dropAll();
     this.#tracker.table = undefined;
   }
 

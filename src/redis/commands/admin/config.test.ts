@@ -1,14 +1,13 @@
 import type { Redis } from "ioredis";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../../tests/support/redis/memory-cluster.ts";
-import { thisRelease } from "../../../config/release.ts";
 import { aboutOf } from "../../../ring/partition-map/partition-map.ts";
 
 const pollOptions = { timeout: 20_000 };
 const mib = 1024 * 1024;
 
-async function start(size = 3, about = thisRelease): Promise<MemoryCluster> {
-  const cluster = await MemoryCluster.start({ partitions: 8, maxMemoryBytes: 64 * mib }, size, { about });
+async function start(size = 3): Promise<MemoryCluster> {
+  const cluster = await MemoryCluster.start({ partitions: 8, maxMemoryBytes: 64 * mib }, size);
   onTestFinished(() => cluster.close());
   return cluster;
 }
@@ -157,11 +156,4 @@ test("CONFIG SET works in a transaction and is refused in a script", async () =>
   const script = "return redis.call('CONFIG', 'SET', 'loglevel', 'warning')";
   await expect(client.eval(script, 0)).rejects.toThrow("not allowed from script");
   expect(await get(client, "loglevel")).toBe("debug");
-});
-
-test("only maxmemory can be set while older nodes may be members", async () => {
-  const client = (await start(1, { ...thisRelease, level: 3 })).client();
-  expect(await set(client, "maxmemory", "9mb", "loglevel", "debug")).toContain("UPGRADE_INCOMPLETE");
-  expect(await get(client, "maxmemory")).toBe(String(64 * mib));
-  expect(await set(client, "maxmemory", "9mb")).toBe("OK");
 });

@@ -6,7 +6,6 @@ import { textOf } from "../../execution/arguments.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { portOf } from "../../execution/context.ts";
-import { hasDatabases } from "../../execution/database.ts";
 import { onceJoined } from "../../execution/once-joined.ts";
 import type { RedisContext, Session } from "../../execution/session.ts";
 import { normalized } from "../../pubsub/notifications.ts";
@@ -34,7 +33,7 @@ function parameters({
     "client-output-buffer-limit": `normal ${limits.outputBytesMax} 0 0 slave 0 0 0 pubsub ${limits.pubsubOutputBytesMax} 0 0`,
     "client-query-buffer-limit": limits.requestBytesMax,
     "cluster-enabled": isOnClusterPort ? "yes" : "no",
-    databases: hasDatabases(context) && !isClusterAware ? databaseCount : 1,
+    databases: isClusterAware ? 1 : databaseCount,
     ...(runtimeConfig && { loglevel: runtimeConfig.logLevel }),
     maxclients: limits.clientsMax,
     maxmemory: memoryMaxBytes(context),

@@ -1,6 +1,5 @@
 /** Finds out when a tracked hash loses a field. That is not a write, so no owner reports it. */
 import type { Timer } from "../../../base/runtime.ts";
-import { Feature, supports } from "../../../config/features.ts";
 import { Code, operation } from "../../../engine/keyspace/operation.ts";
 import { nearest } from "../../../engine/operations/types/field-expiry.ts";
 import type { RedisContext } from "../../execution/session.ts";
@@ -12,21 +11,18 @@ const marginMs = 2;
 
 /** Calls `expired` in a later tick, once a field that exists now has expired, or if the owner can't be asked. */
 export function onFieldExpiry(context: RedisContext, key: Buffer, expired: () => void): Timer {
-  const { ring, runtime, service } = context;
+  const { runtime, service } = context;
   const askedAtMs = runtime.monotonicMs();
   let isCancelled = false;
   let timer: Timer | undefined;
-  if (supports(ring?.featureLevel ?? 0, Feature.fieldExpiryTracking)) {
-    const asked = operation(Code.hashExpiry, [Buffer.from(key)], { flags: nearest, fields: [] });
-    service.execute(asked, (error, result) => {
-      if (isCancelled) return;
-      const [agoMs = 0, leftMs = 0] =
-        error === undefined && Array.isArray(result) ? (result as number[]) : [];
-      // The client's read may have been executed before this operation.
-      if (agoMs >= 0 && agoMs <= runtime.monotonicMs() - askedAtMs + 1) timer = runtime.after(0, expired);
-      else if (leftMs >= 0) timer = runtime.after(Math.min(leftMs + marginMs, delayMsMax), expired);
-    });
-  }
+  const asked = operation(Code.hashExpiry, [Buffer.from(key)], { flags: nearest, fields: [] });
+  service.execute(asked, (error, result) => {
+    if (isCancelled) return;
+    const [agoMs = 0, leftMs = 0] = error === undefined && Array.isArray(result) ? (result as number[]) : [];
+    // The client's read may have been executed before this operation.
+    if (agoMs >= 0 && agoMs <= runtime.monotonicMs() - askedAtMs + 1) timer = runtime.after(0, expired);
+    else if (leftMs >= 0) timer = runtime.after(Math.min(leftMs + marginMs, delayMsMax), expired);
+  });
   return {
     cancel() {
       isCancelled = true;

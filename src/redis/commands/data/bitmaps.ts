@@ -1,6 +1,5 @@
 /** Commands on the bits of strings. */
 
-import { Feature } from "../../../config/features.ts";
 import { Code, operation } from "../../../engine/keyspace/operation.ts";
 import {
   Action,
@@ -12,7 +11,6 @@ import { Logic } from "../../../engine/operations/bitmaps/bit-logic.ts";
 import { BitFlag } from "../../../engine/operations/bitmaps/bit-ranges.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { requiring } from "../../execution/feature-level.ts";
 import type { Plan } from "../../execution/plan.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
@@ -146,77 +144,74 @@ function combination([, name, ...keys]: readonly Buffer[]): Plan | string {
   return planOfOne(operation(Code.combineBits, keys, { flags }));
 }
 
-export const bitmapCommands = defineCommands(
-  "bitmap",
-  requiring(Feature.bitmaps, {
-    setbit: {
-      summary: "Writes one bit of a string and returns the old one",
-      since: "2.2.0",
-      arity: 4,
-      flags: "write denyoom",
-      categories: "write bitmap slow",
-      keys: [keyAt(1, "RW access update")],
-      plan: oneBit,
+export const bitmapCommands = defineCommands("bitmap", {
+  setbit: {
+    summary: "Writes one bit of a string and returns the old one",
+    since: "2.2.0",
+    arity: 4,
+    flags: "write denyoom",
+    categories: "write bitmap slow",
+    keys: [keyAt(1, "RW access update")],
+    plan: oneBit,
+  },
+  getbit: {
+    summary: "Reads one bit of a string",
+    since: "2.2.0",
+    arity: 3,
+    flags: "readonly fast",
+    categories: "read bitmap fast",
+    keys: [keyAt(1, "RO access")],
+    plan: oneBit,
+  },
+  bitcount: {
+    summary: "Counts the set bits in a string or a range of it",
+    since: "2.6.0",
+    arity: -2,
+    flags: "readonly",
+    categories: "read bitmap slow",
+    keys: [keyAt(1, "RO access")],
+    ...chunked(count, bitCounts),
+  },
+  bitpos: {
+    summary: "Finds the first set or clear bit in a string or a range of it",
+    since: "2.8.7",
+    arity: -3,
+    flags: "readonly",
+    categories: "read bitmap slow",
+    keys: [keyAt(1, "RO access")],
+    ...chunked(position, bitSearches),
+  },
+  bitop: {
+    summary: "Writes the AND, OR, XOR or NOT of strings to a key",
+    since: "2.6.0",
+    arity: -4,
+    flags: "write denyoom",
+    categories: "write bitmap slow",
+    keys: [keyAt(2, "OW update"), keysFrom(3, "RO access")],
+    runsAlone: true,
+    plan: (args, _nowMs, ring) => {
+      const plan = combination(args);
+      if (typeof plan === "string") return plan;
+      return isOneOperation(args.slice(2), ring) ? escalating(plan) : undefined;
     },
-    getbit: {
-      summary: "Reads one bit of a string",
-      since: "2.2.0",
-      arity: 3,
-      flags: "readonly fast",
-      categories: "read bitmap fast",
-      keys: [keyAt(1, "RO access")],
-      plan: oneBit,
-    },
-    bitcount: {
-      summary: "Counts the set bits in a string or a range of it",
-      since: "2.6.0",
-      arity: -2,
-      flags: "readonly",
-      categories: "read bitmap slow",
-      keys: [keyAt(1, "RO access")],
-      ...chunked(count, bitCounts),
-    },
-    bitpos: {
-      summary: "Finds the first set or clear bit in a string or a range of it",
-      since: "2.8.7",
-      arity: -3,
-      flags: "readonly",
-      categories: "read bitmap slow",
-      keys: [keyAt(1, "RO access")],
-      ...chunked(position, bitSearches),
-    },
-    bitop: {
-      summary: "Writes the AND, OR, XOR or NOT of strings to a key",
-      since: "2.6.0",
-      arity: -4,
-      flags: "write denyoom",
-      categories: "write bitmap slow",
-      keys: [keyAt(2, "OW update"), keysFrom(3, "RO access")],
-      runsAlone: true,
-      plan: (args, _nowMs, ring) => {
-        const plan = combination(args);
-        if (typeof plan === "string") return plan;
-        return isOneOperation(args.slice(2), ring) ? escalating(plan, ring) : undefined;
-      },
-      across: handlerOf(combination, combineBitmaps),
-    },
-    bitfield: {
-      summary: "Reads, writes and increments integers of any width within a string",
-      since: "3.2.0",
-      arity: -2,
-      flags: "write denyoom",
-      categories: "write bitmap slow",
-      keys: [keyAt(1, "RW access update variable_flags")],
-      ...variadic(bitFields(true)),
-    },
-    bitfield_ro: {
-      summary: "Like BITFIELD, but only reads",
-      since: "6.0.0",
-      arity: -2,
-      flags: "readonly fast",
-      categories: "read bitmap fast",
-      keys: [keyAt(1, "RO access")],
-      ...variadic(bitFields(false)),
-    },
-  }),
-);
+    across: handlerOf(combination, combineBitmaps),
+  },
+  bitfield: {
+    summary: "Reads, writes and increments integers of any width within a string",
+    since: "3.2.0",
+    arity: -2,
+    flags: "write denyoom",
+    categories: "write bitmap slow",
+    keys: [keyAt(1, "RW access update variable_flags")],
+    ...variadic(bitFields(true)),
+  },
+  bitfield_ro: {
+    summary: "Like BITFIELD, but only reads",
+    since: "6.0.0",
+    arity: -2,
+    flags: "readonly fast",
+    categories: "read bitmap fast",
+    keys: [keyAt(1, "RO access")],
+    ...variadic(bitFields(false)),
+  },
+});

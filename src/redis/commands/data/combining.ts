@@ -42,10 +42,7 @@ export function combining(read: Read): { readonly plan: Planner; readonly across
       const code = to === undefined || request.refusal !== undefined ? Code.combineSets : Code.storeCombined;
       const names = code === Code.combineSets ? keys : all;
       const combine = operation(code, names, { flags: flagsOf(request), weights });
-      return escalating(
-        planOfOne(combine, (out, result) => write(out, request, result)),
-        ring,
-      );
+      return escalating(planOfOne(combine, (out, result) => write(out, request, result)));
     },
     across: stepwise((call) => inChunks(call, read(call.args) as Combining)),
   };
@@ -92,18 +89,14 @@ function* inChunks(call: Call, request: Combining): Steps {
   const inputs = yield* inputsOf(request);
   if (refusal !== undefined) return call.out.error(refusal);
   if (countMax !== undefined) {
-    const count = yield* intersectionSize(call, inputs, countMax);
+    const count = yield* intersectionSize(inputs, countMax);
     return call.out.integer(count);
   }
   const type = resultTypeOf(request);
   const result = yield* combined(call, request, inputs);
   if (type === Type.sortedSet) yield* result.sort();
   if (to !== undefined) {
-    yield* storePages(
-      call,
-      { key: to, type, notification: storeEventOf(flagsOf(request)) },
-      result.pages(type),
-    );
+    yield* storePages({ key: to, type, notification: storeEventOf(flagsOf(request)) }, result.pages(type));
     return call.out.integer(result.count);
   }
   writeHeader(call.out, request, result.count);

@@ -7,8 +7,6 @@ import { clientKey, storedKey } from "../../../storage/databases.ts";
 import { Span } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";
 import type { CommandDefinition } from "../../execution/command-definition.ts";
-import { hasDatabases } from "../../execution/database.ts";
-import { transactionsOf } from "../../execution/isolation.ts";
 import type { Plan } from "../../execution/plan.ts";
 import { executePlan, planOfOne } from "../../execution/reply-plan.ts";
 import type { RedisContext, Session } from "../../execution/session.ts";
@@ -65,10 +63,7 @@ export function luaOf(context: RedisContext): Scripting | string {
   const scripting = scriptingOf(context);
   if (scripting === undefined)
     return `ERR only built-in scripts are supported: ${hasWebAssembly ? "--disable-lua is set" : "Node.js runs without WebAssembly"}`;
-  if (context.ring === undefined) return "LOADING the node is still joining the cluster";
-  return transactionsOf(context) === undefined
-    ? "ERR only built-in scripts are supported until all nodes are upgraded"
-    : scripting;
+  return context.ring === undefined ? "LOADING the node is still joining the cluster" : scripting;
 }
 
 /** Empty if the argument can't be a SHA-1. */
@@ -95,7 +90,7 @@ function resolve(
   const keys = request.slice(3, 3 + count);
   const args = request.slice(3 + count);
   const lua = luaOf(context);
-  const selects = selecting.has(sha) && !isClusterAware && hasDatabases(context);
+  const selects = selecting.has(sha) && !isClusterAware;
   const native = isKnownScript(sha)
     ? nativePlan(context, sha, selects ? inDatabase(keys, args[0]) : keys, args)
     : undefined;

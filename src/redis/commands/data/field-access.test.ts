@@ -1,10 +1,6 @@
-/**
- * Tests HGETDEL, HGETEX and HSETEX at their limits, and the refusal of all level 4 commands at lower feature
- * levels.
- */
+/** Tests HGETDEL, HGETEX and HSETEX at their limits. */
 import { expect, onTestFinished, test } from "vitest";
 import { MemoryCluster } from "../../../../tests/support/redis/memory-cluster.ts";
-import { thisRelease } from "../../../config/release.ts";
 
 async function start(size: number): Promise<MemoryCluster> {
   const cluster = await MemoryCluster.start(
@@ -61,44 +57,4 @@ test("HGETDEL, HGETEX and HSETEX work in transactions across slots, and in scrip
     redis.call('HSETEX', KEYS[2], 'FXX', 'FIELDS', 1, 'f', value)
     return redis.call('HGETEX', KEYS[2], 'EX', 100, 'FIELDS', 2, 'f', 'none')`;
   expect(await client.eval(script, 2, "a", "b")).toEqual(["1", null]);
-});
-
-test("below feature level 4, the new commands are refused alone, in scripts and with their transaction", async () => {
-  const cluster = await start(0);
-  await cluster.join({ ...thisRelease, release: "0.3.0", level: 3 });
-  await cluster.join();
-  const client = cluster.client(1);
-  const lines = [
-    ...[
-      "SETBIT k 0 1",
-      "GETBIT k 0",
-      "BITCOUNT k",
-      "BITPOS k 1",
-      "BITOP OR k a b",
-      "BITFIELD k",
-      "BITFIELD_RO k",
-    ],
-    ...[
-      "PFADD k",
-      "PFCOUNT k a",
-      "PFMERGE k a",
-      "HGETEX k FIELDS 1 f",
-      "HSETEX k FIELDS 1 f v",
-      "HGETDEL k FIELDS 1 f",
-    ],
-  ];
-  for (const [name, ...args] of lines.map((line) => line.split(" "))) {
-    await expect(client.call(name!, ...args)).rejects.toThrow("UPGRADE_INCOMPLETE");
-    await expect(
-      client
-        .multi()
-        .set("k", "v")
-        .call(name!, ...args)
-        .exec(),
-    ).rejects.toThrow("UPGRADE_INCOMPLETE");
-  }
-  await expect(client.eval("return redis.call('SETBIT', KEYS[1], 0, 1)", 1, "k")).rejects.toThrow(
-    "UPGRADE_INCOMPLETE",
-  );
-  expect(await client.dbsize()).toBe(0);
 });

@@ -1,13 +1,11 @@
 /** HGETDEL, HGETEX and HSETEX, as in Redis 8. */
 
-import { Feature } from "../../../config/features.ts";
 import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
 import type { Result } from "../../../engine/keyspace/result.ts";
 import { FieldFlag, meetsCondition } from "../../../engine/operations/types/field-access.ts";
 import { persists } from "../../../engine/operations/types/field-expiry.ts";
 import { Type } from "../../../storage/extension.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { requiring } from "../../execution/feature-level.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import type { Steps } from "../../execution/steps.ts";
 import { keyAt } from "../../registry/command-metadata.ts";
@@ -124,35 +122,32 @@ function* setInChunks(set: Operation): Steps<Result> {
   return 1;
 }
 
-export const fieldAccessCommands = defineCommands(
-  "hash",
-  requiring(Feature.hashFieldAccess, {
-    hgetdel: {
-      summary: "Reads hash fields and removes them",
-      since: "8.0.0",
-      arity: -5,
-      flags: "write fast",
-      categories: "write hash fast",
-      keys: [keyAt(1, "RW access delete")],
-      ...variadic(getDelete),
-    },
-    hgetex: {
-      summary: "Reads hash fields and changes their TTL",
-      since: "8.0.0",
-      arity: -5,
-      flags: "write fast",
-      categories: "write hash fast",
-      keys: [keyAt(1, "RW access update")],
-      ...variadic(getExpire),
-    },
-    hsetex: {
-      summary: "Writes hash fields together with their TTL",
-      since: "8.0.0",
-      arity: -6,
-      flags: "write denyoom fast",
-      categories: "write hash fast",
-      keys: [keyAt(1, "RW update")],
-      ...variadic(setExpire, setInChunks),
-    },
-  }),
-);
+export const fieldAccessCommands = defineCommands("hash", {
+  hgetdel: {
+    summary: "Reads hash fields and removes them",
+    since: "8.0.0",
+    arity: -5,
+    flags: "write fast",
+    categories: "write hash fast",
+    keys: [keyAt(1, "RW access delete")],
+    ...variadic(getDelete),
+  },
+  hgetex: {
+    summary: "Reads hash fields and changes their TTL",
+    since: "8.0.0",
+    arity: -5,
+    flags: "write fast",
+    categories: "write hash fast",
+    keys: [keyAt(1, "RW access update")],
+    ...variadic(getExpire),
+  },
+  hsetex: {
+    summary: "Writes hash fields together with their TTL",
+    since: "8.0.0",
+    arity: -6,
+    flags: "write denyoom fast",
+    categories: "write hash fast",
+    keys: [keyAt(1, "RW update")],
+    ...variadic(setExpire, setInChunks),
+  },
+});

@@ -1,6 +1,5 @@
 /** Commands on HyperLogLogs. Elements are hashed at the client's node, so only register updates travel to the owner. */
 
-import { Feature } from "../../../config/features.ts";
 import { Code, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
 import {
   applyUpdates,
@@ -13,7 +12,6 @@ import { Union } from "../../../engine/operations/hyperloglog/sketches.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { requiring } from "../../execution/feature-level.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { ask, type Steps, stepwise } from "../../execution/steps.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
@@ -64,43 +62,38 @@ function* mergeAcrossPartitions(call: Call): Steps {
   call.out.ok();
 }
 
-export const hyperLogLogCommands = defineCommands(
-  "hyperloglog",
-  requiring(Feature.hyperLogLogs, {
-    pfadd: {
-      summary: "Records elements in a HyperLogLog",
-      since: "2.8.9",
-      arity: -2,
-      flags: "write denyoom fast",
-      categories: "write hyperloglog fast",
-      keys: [keyAt(1, "RW insert")],
-      plan: (args) => (isLong(args) ? undefined : planOfOne(addition(args[1]!, updatesOf(args.slice(2))))),
-      across: stepwise(addMany),
-      isolation: "resumable",
-    },
-    pfcount: {
-      summary: "Estimates the number of distinct elements in one or more HyperLogLogs",
-      since: "2.8.9",
-      arity: -2,
-      flags: "readonly",
-      categories: "read hyperloglog slow",
-      keys: [keysFrom(1, "RW access")],
-      plan: count,
-      across: stepwise(countAcrossPartitions),
-    },
-    pfmerge: {
-      summary: "Merges HyperLogLogs into a destination key",
-      since: "2.8.9",
-      arity: -2,
-      flags: "write denyoom",
-      categories: "write hyperloglog slow",
-      keys: [keyAt(1, "RW access insert"), keysFrom(2, "RO access")],
-      runsAlone: true,
-      plan: ([, ...keys], _nowMs, ring) =>
-        isOneOperation(keys, ring)
-          ? planOfOne(operation(Code.sketchMerge, keys, { sketches: [] }))
-          : undefined,
-      across: stepwise(mergeAcrossPartitions),
-    },
-  }),
-);
+export const hyperLogLogCommands = defineCommands("hyperloglog", {
+  pfadd: {
+    summary: "Records elements in a HyperLogLog",
+    since: "2.8.9",
+    arity: -2,
+    flags: "write denyoom fast",
+    categories: "write hyperloglog fast",
+    keys: [keyAt(1, "RW insert")],
+    plan: (args) => (isLong(args) ? undefined : planOfOne(addition(args[1]!, updatesOf(args.slice(2))))),
+    across: stepwise(addMany),
+    isolation: "resumable",
+  },
+  pfcount: {
+    summary: "Estimates the number of distinct elements in one or more HyperLogLogs",
+    since: "2.8.9",
+    arity: -2,
+    flags: "readonly",
+    categories: "read hyperloglog slow",
+    keys: [keysFrom(1, "RW access")],
+    plan: count,
+    across: stepwise(countAcrossPartitions),
+  },
+  pfmerge: {
+    summary: "Merges HyperLogLogs into a destination key",
+    since: "2.8.9",
+    arity: -2,
+    flags: "write denyoom",
+    categories: "write hyperloglog slow",
+    keys: [keyAt(1, "RW access insert"), keysFrom(2, "RO access")],
+    runsAlone: true,
+    plan: ([, ...keys], _nowMs, ring) =>
+      isOneOperation(keys, ring) ? planOfOne(operation(Code.sketchMerge, keys, { sketches: [] })) : undefined,
+    across: stepwise(mergeAcrossPartitions),
+  },
+});

@@ -1,11 +1,10 @@
 /** Commands on keys of any type. */
 
-import { Feature, supports } from "../../../config/features.ts";
 import { Code, type CodeOf, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
 import type { Result, Word } from "../../../engine/keyspace/result.ts";
 import { asTime, ExpireFlag } from "../../../engine/operations/types/keys.ts";
 import { clientKey, storedKey } from "../../../storage/databases.ts";
-import { Type, typeNameOf } from "../../../storage/extension.ts";
+import { typeNameOf } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { type Key, keyOf } from "../../../storage/span.ts";
 import type { Handler } from "../../execution/call.ts";
@@ -17,7 +16,6 @@ import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { expiryOf, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
-import { planStringEncoding } from "./legacy-commands.ts";
 
 /** The reply is a number of keys. */
 function counted(code: CodeOf<"delete" | "exists">): Planner {
@@ -152,8 +150,7 @@ export const keyCommands = defineCommands("generic", {
     keys: [keyAt(1, "RO")],
     plan: ([, key]) =>
       planOfOne(ofKey(Code.inspect, key!), (out, result) =>
-        // An owner from an older release that has only strings reports no type.
-        out.simple(result === null ? "none" : typeNameOf((result as readonly number[])[3] ?? Type.string)),
+        out.simple(result === null ? "none" : typeNameOf((result as readonly number[])[3]!)),
       ),
   },
   expire: {
@@ -264,13 +261,11 @@ export const keyCommands = defineCommands("generic", {
     categories: "keyspace read slow",
     tips: "nondeterministic_output",
     keys: [keyAt(2, "RO")],
-    plan: ([, , key], _nowMs, ring) => {
-      if (!supports(ring.featureLevel, Feature.collections)) return planStringEncoding(key!);
-      return planOfOne(ofKey(Code.encoding, key!), (out, result) => {
+    plan: ([, , key]) =>
+      planOfOne(ofKey(Code.encoding, key!), (out, result) => {
         if (result === null) out.null();
         else out.text((result as Word).word);
-      });
-    },
+      }),
   },
   "object|freq": {
     summary: "Reports an entry's access frequency, from 0 to 3",

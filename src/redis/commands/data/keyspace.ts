@@ -1,7 +1,6 @@
 /** Commands on the whole keyspace. They visit every partition, local or remote. */
 
 import type { RingcacheError } from "../../../base/errors.ts";
-import { Feature, supports } from "../../../config/features.ts";
 import type { Operation } from "../../../engine/keyspace/operation.ts";
 import { detached, type Result } from "../../../engine/keyspace/result.ts";
 import {
@@ -15,7 +14,7 @@ import {
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { clientAddress } from "../../../net/addresses.ts";
 import { slotCount } from "../../../ring/partition-map/slots.ts";
-import { Type, typeNamed } from "../../../storage/extension.ts";
+import { typeNamed } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import type { Span } from "../../../storage/span.ts";
@@ -26,7 +25,6 @@ import { isolated } from "../../execution/isolation.ts";
 import { type Ended, executeAtomicBatch } from "../../execution/multi-key.ts";
 import { longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import { ReplyWriter } from "../../resp/writer.ts";
-import { flushByPages } from "./legacy-commands.ts";
 
 const concurrentPartitionsMax = 8;
 /** Entries that a partition scans in one tick. */
@@ -123,10 +121,7 @@ function visible(
 
 /** Leaves out unrestorable entries: a tool that copies the listed keys loses their tags, so nothing would invalidate the copies. */
 function pageOf(call: Call, cursor: number, count: number, pattern?: Buffer, type?: number): Operation {
-  const page = scanOf(call.database, cursor, count, pattern, type);
-  return supports(call.context.ring?.featureLevel ?? 0, Feature.unrestorableTag)
-    ? withoutUnrestorable(page)
-    : page;
+  return withoutUnrestorable(scanOf(call.database, cursor, count, pattern, type));
 }
 
 function keys(call: Call): void {
@@ -181,8 +176,7 @@ interface ScanOptions {
   readonly matchesNothing: boolean;
 }
 
-/** `hasTypes`: all members support types other than strings. */
-function scanOptions(args: readonly Buffer[], hasTypes: boolean): ScanOptions | string {
+function scanOptions(args: readonly Buffer[]): ScanOptions | string {
   let pattern: Buffer | undefined;
   let count = 10;
   let type: number | undefined;
@@ -201,7 +195,7 @@ function scanOptions(args: readonly Buffer[], hasTypes: boolean): ScanOptions | 
       pattern = value;
     } else if (word === "TYPE") {
       type = typeNamed(wordOf(value).toLowerCase());
-      matchesNothing ||= type === undefined || (type !== Type.string && !hasTypes);
+      matchesNothing ||= type === undefined;
     } else return syntaxError;
   }
   return { pattern, count: Math.min(count, scanCountMax), type, matchesNothing };
@@ -215,7 +209,7 @@ function scan(call: Call): void {
     call.error("ERR invalid cursor");
     return;
   }
-  const options = scanOptions(call.args, supports(call.context.ring?.featureLevel ?? 0, Feature.collections));
+  const options = scanOptions(call.args);
   if (typeof options === "string") {
     call.error(options);
     return;
@@ -299,12 +293,11 @@ function flush(call: Call): void {
 }
 
 function flushPartitions(call: Call): void {
-  const level = call.context.ring?.featureLevel ?? Feature.databases;
-  const clear = call.spec!.name === "flushall" ? clearAll : clearOf(call.database, level);
+  const clear = call.spec!.name === "flushall" ? clearAll : clearOf(call.database);
   const partitions = partitionsOf(call);
   let wasEmpty = true;
   const end = (): void => {
-    if (!wasEmpty || !supports(level, Feature.losslessWatches) || partitions.length === 0) {
+    if (!wasEmpty || partitions.length === 0) {
       call.ok();
       return;
     }
@@ -319,14 +312,11 @@ function flushPartitions(call: Call): void {
   overPartitions(
     call,
     partitions,
-    (partition, ask, done) => {
-      if (supports(level, Feature.invalidation)) {
-        ask(partition, clear, (matched) => {
-          wasEmpty &&= matched === 0;
-          done();
-        });
-      } else flushByPages((page, next) => ask(partition, page, next), entriesPerPage, done);
-    },
+    (partition, ask, done) =>
+      ask(partition, clear, (matched) => {
+        wasEmpty &&= matched === 0;
+        done();
+      }),
     end,
   );
 }

@@ -1,17 +1,16 @@
 /** Commands on lists. Blocking commands are not supported. */
 
-import { Code, type CodeOf, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import { Code, type CodeOf, operation } from "../../../engine/keyspace/operation.ts";
 import { PackedCursor } from "../../../engine/keyspace/packed.ts";
-import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
+import type { Result } from "../../../engine/keyspace/result.ts";
 import { ListFlag } from "../../../engine/operations/types/lists.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerMin, integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";
-import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { executeAtomicBatch } from "../../execution/multi-key.ts";
 import type { Plan } from "../../execution/plan.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { ask, stepwise } from "../../execution/steps.ts";
 import { writeResult } from "../../execution/write-result.ts";
 import { countedKeys, keyAt } from "../../registry/command-metadata.ts";
 import { notAnInteger, numberOf, syntaxError, wordOf } from "../../resp/numbers.ts";
@@ -140,45 +139,17 @@ const move: Planner = (args, _nowMs, ring) => {
   return planOfOne(operation(Code.listMove, [from!, to!], { flags }));
 };
 
-type Then = (results: readonly Result[]) => void;
-
-/**
- * Moves an item to another partition by pushing it before removing it from the source. Without locks, another
- * client may pop it meanwhile; the push is then undone and the next item is moved.
- */
-function moveAcrossPartitions(call: Call): void {
+/** Pushes the item before it pops it, so that a destination of another type leaves the source intact. */
+const moveAcrossPartitions = stepwise(function* (call) {
   const [, from, to] = call.args as [Buffer, Buffer, Buffer];
   const flags = directionOf(call.args)!;
-  const ask = (asked: Operation, then: Then): void =>
-    executeAtomicBatch(call, [asked], (error, results) => {
-      const failed = results.find(isFailure);
-      if (error !== undefined) call.fail(error);
-      else if (failed !== undefined) call.error(failed.failure);
-      else then(results);
-    });
-  const isLast = (flags & last) !== 0;
-  const end = isLast ? -1 : 0;
-  const next = (): void =>
-    ask(operation(Code.listRange, [from], { first: end, last: end }), ([found]) => {
-      const value = firstOf(found as Span);
-      if (value === undefined) {
-        call.null();
-        return;
-      }
-      const removal = (key: Buffer, isFromLast: boolean): Operation =>
-        operation(Code.listRemove, [key], { count: isFromLast ? -1 : 1, element: value });
-      const isToLast = (flags & toLast) !== 0;
-      const put = operation(Code.listPush, [to], { flags: isToLast ? last : 0, elements: [value] });
-      const pop = operation(Code.listTake, [from], { flags: flags & last, count: 1 });
-      ask(put, () =>
-        ask(call.attempt === undefined ? removal(from, isLast) : pop, ([removed]) => {
-          if (removed === 0) ask(removal(to, isToLast), next);
-          else call.bulk(value);
-        }),
-      );
-    });
-  next();
-}
+  const end = (flags & last) === 0 ? 0 : -1;
+  const value = firstOf(yield* ask<Span>(operation(Code.listRange, [from], { first: end, last: end })));
+  if (value === undefined) return call.out.null();
+  yield* ask(operation(Code.listPush, [to], { flags: (flags & toLast) === 0 ? 0 : last, elements: [value] }));
+  yield* ask(operation(Code.listTake, [from], { flags: flags & last, count: 1 }));
+  call.out.bulk(value);
+});
 
 const popOfMany = multiPop({
   code: Code.listTake,

@@ -1,34 +1,32 @@
 /**
  * RENAME and COPY. Within one partition, each is a single operation. Across partitions, the entry is read and
- * written to the destination, and RENAME then deletes the source if it is unchanged.
+ * written to the destination under slot locks, and RENAME then deletes the source.
  */
 
-import { Feature, supports } from "../../../config/features.ts";
 import { fromNow } from "../../../engine/keyspace/expiry.ts";
 import {
+  atomicBatchOf,
   Code,
   type CodeOf,
   type Operation,
   ofKey,
   operation,
-  type PlainCode,
 } from "../../../engine/keyspace/operation.ts";
-import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
+import type { Result } from "../../../engine/keyspace/result.ts";
 import { foundOf, putOf, storedOf } from "../../../engine/operations/types/entries.ts";
+import { type Events, labelOf } from "../../../engine/operations/types/label.ts";
 import { Flag, isLarge, typeOf } from "../../../storage/extension.ts";
-import type { Call, Handler } from "../../execution/call.ts";
+import type { Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { executeAtomicBatch } from "../../execution/multi-key.ts";
 import type { Plan } from "../../execution/plan.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
-import { ask, labelled, runSteps, type Steps } from "../../execution/steps.ts";
+import { ask, checked, type Steps, stepwise } from "../../execution/steps.ts";
 import { keyAt } from "../../registry/command-metadata.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { syntaxError, wordOf } from "../../resp/numbers.ts";
+import { escalating } from "./chunked/chunked.ts";
 import { type Collection, countMembers, type Destination, eachPage } from "./chunked/pages.ts";
 import { replacementOf } from "./chunked/replacement.ts";
-import { stringTransfer } from "./legacy-commands.ts";
-import { LargeCopy } from "./legacy-copy.ts";
 
 /** Undefined if the keys are in several partitions. */
 function planInOnePartition(
@@ -57,112 +55,62 @@ function copyOptions(args: readonly Buffer[]): { replaces: boolean } | string {
   return { replaces };
 }
 
-/** How to read an entry and write it to another key with all of its metadata. */
-interface Transfer {
-  readonly read: readonly PlainCode[];
-  /** Undefined if the source doesn't exist. */
-  write(results: readonly Result[], to: Buffer, onlyIfNew: boolean): Operation | undefined;
-  wasWritten(result: Result): boolean;
-}
-
-const anyTypeTransfer: Transfer = {
-  read: [Code.find],
-  write([result], to, onlyIfNew) {
-    const found = foundOf(result!);
-    if (found === undefined || found.isStale || (found.flags & Flag.nothing) !== 0) return undefined;
-    const { lifeMs, value, tags } = found;
-    return putOf(to, Buffer.from(value), {
-      ...found,
-      tags: tags.map((tag) => Buffer.from(tag)),
-      expiry: lifeMs === 0 ? 0 : fromNow(lifeMs),
-      ...(onlyIfNew && { if: "absent" }),
-    });
-  },
-  wasWritten: (result) => storedOf(result).stored,
-};
-
-/** Under locks. Returns whether the destination was written. */
-function* copyPages(call: Call, source: Collection, to: Destination, onlyIfNew: boolean): Steps<boolean> {
+/** Returns whether the destination was written. */
+function* copyPages(source: Collection, to: Destination, onlyIfNew: boolean): Steps<boolean> {
   if (onlyIfNew && (yield* ask(ofKey(Code.exists, to.key))) === 1) return false;
-  const replacement = replacementOf(call, to);
-  yield* eachPage(call, source, yield* ask<number>(countMembers(source)), replacement.add);
+  const replacement = replacementOf(to);
+  yield* eachPage(source, yield* ask<number>(countMembers(source)), replacement.add);
   yield* replacement.finish();
   return true;
 }
 
-function moveAcrossPartitions(keepsSource: boolean, onlyIfNew: (call: Call) => boolean): Handler {
-  return (call) => {
-    const [, from, to] = call.args as [Buffer, Buffer, Buffer];
-    const isNew = onlyIfNew(call);
-    const transfer: Transfer = supports(call.context.ring?.featureLevel ?? 0, Feature.collections)
-      ? anyTypeTransfer
-      : stringTransfer;
-    const end = (): void => (keepsSource || isNew ? call.integer(1) : call.ok());
-    const notification = keepsSource ? "copy_to" : "rename_to";
-    const read = [Code.version, ...transfer.read].map((code) => ofKey(code, from));
-    executeAtomicBatch(call, read, (error, [version, ...results]) => {
-      if (error !== undefined) {
-        call.fail(error);
-        return;
-      }
-      const versions = version as readonly number[];
-      const removeSource = (): void => {
-        const remove = [
-          operation(Code.guard, [from], { versions }),
-          ...labelled(call, ofKey(Code.delete, from), ["", "rename_from"]),
-        ];
-        executeAtomicBatch(call, remove, (lost) => (lost === undefined ? end() : call.fail(lost)));
-      };
-      const ended = (wasWritten: boolean): void => {
-        if (!wasWritten) call.integer(0);
-        else if (keepsSource) end();
-        else removeSource();
-      };
-      const found = transfer === anyTypeTransfer ? foundOf(results[0]!) : undefined;
-      if (found !== undefined && isLarge(found.flags)) {
-        const source = { key: from, type: typeOf(found.flags), versions, lifeMs: found.lifeMs };
-        if (call.attempt !== undefined) {
-          const destination = {
-            key: to,
-            type: source.type,
-            notification,
-            expiry: found.lifeMs && fromNow(found.lifeMs),
-          };
-          runSteps(call, copyPages(call, source, destination, isNew), ended);
-          return;
-        }
-        new LargeCopy(call, source, to, isNew, (outcome) => {
-          if (typeof outcome === "boolean") ended(outcome);
-          else if (typeof outcome === "string") call.error(outcome);
-          else call.fail(outcome);
-        }).begin();
-        return;
-      }
-      const write = transfer.write(results, to, isNew);
-      if (write === undefined) {
-        if (keepsSource) call.integer(0);
-        else call.error("ERR no such key");
-        return;
-      }
-      executeAtomicBatch(call, labelled(call, write, [notification, "del"]), (failure, [written]) => {
-        if (failure !== undefined) call.fail(failure);
-        else if (isFailure(written!)) call.error(written.failure);
-        else ended(transfer.wasWritten(written!));
-      });
-    });
-  };
+/** Executes the write with other keyspace notifications. */
+function* labelled(write: Operation, events: Events): Steps<Result> {
+  const [result] = (yield atomicBatchOf([write, labelOf(write, events)])) as readonly Result[];
+  return yield* checked(result!);
 }
 
-const copyAcrossPartitions = moveAcrossPartitions(true, (call) => {
-  const options = copyOptions(call.args);
-  return typeof options === "string" || !options.replaces;
+/** Copies the entry with all of its metadata. Returns whether the destination was written, or undefined without a source. */
+function* copyEntry(
+  from: Buffer,
+  to: Buffer,
+  notification: string,
+  onlyIfNew: boolean,
+): Steps<boolean | undefined> {
+  const found = foundOf(yield* ask(ofKey(Code.find, from)));
+  if (found === undefined || found.isStale || (found.flags & Flag.nothing) !== 0) return undefined;
+  const expiry = found.lifeMs && fromNow(found.lifeMs);
+  if (isLarge(found.flags)) {
+    const type = typeOf(found.flags);
+    return yield* copyPages({ key: from, type }, { key: to, type, notification, expiry }, onlyIfNew);
+  }
+  const write = putOf(to, found.value, { ...found, expiry, ...(onlyIfNew && { if: "absent" }) });
+  return storedOf(yield* labelled(write, [notification, "del"])).stored;
+}
+
+function renameAcrossPartitions(onlyIfNew: boolean): Handler {
+  return stepwise(function* (call) {
+    const [, from, to] = call.args as [Buffer, Buffer, Buffer];
+    const wasWritten = yield* copyEntry(from, to, "rename_to", onlyIfNew);
+    if (wasWritten) yield* labelled(ofKey(Code.delete, from), ["", "rename_from"]);
+    if (wasWritten === undefined) call.out.error("ERR no such key");
+    else if (onlyIfNew) call.out.integer(Number(wasWritten));
+    else call.out.ok();
+  });
+}
+
+const copyAcrossPartitions = stepwise(function* (call) {
+  const [, from, to] = call.args as [Buffer, Buffer, Buffer];
+  const { replaces } = copyOptions(call.args) as { replaces: boolean };
+  const wasWritten = yield* copyEntry(from, to, "copy_to", !replaces);
+  call.out.integer(wasWritten ? 1 : 0);
 });
 
 const planCopy: Planner = (args, _nowMs, ring) => {
   const options = copyOptions(args);
   if (typeof options === "string") return options;
   const plan = planInOnePartition(Code.copy, args, options.replaces, ring);
-  return plan && { ...plan, mayEscalate: true };
+  return plan && escalating(plan);
 };
 
 export const moveCommands = defineCommands("generic", {
@@ -175,7 +123,7 @@ export const moveCommands = defineCommands("generic", {
     keys: [keyAt(1, "RW access delete"), keyAt(2, "OW update")],
     runsAlone: true,
     plan: (args, _nowMs, ring) => planInOnePartition(Code.rename, args, false, ring),
-    across: moveAcrossPartitions(false, () => false),
+    across: renameAcrossPartitions(false),
   },
   renamenx: {
     summary: "Renames a key unless the new name exists",
@@ -186,7 +134,7 @@ export const moveCommands = defineCommands("generic", {
     keys: [keyAt(1, "RW access delete"), keyAt(2, "OW insert")],
     runsAlone: true,
     plan: (args, _nowMs, ring) => planInOnePartition(Code.rename, args, true, ring),
-    across: moveAcrossPartitions(false, () => true),
+    across: renameAcrossPartitions(true),
   },
   copy: {
     summary: "Copies a value and its TTL to another key",

@@ -51,7 +51,7 @@ export function multiPop(options: MultiPopOptions): { readonly plan: Planner; re
       const { keys } = request;
       if (keys.some((key) => ring.partitionFor(key) !== ring.partitionFor(keys[0]!))) return undefined;
       const plan = planOfOne(takeOf(request), (out, result) => write(out, request, result));
-      return keys.length > 1 || request.count > touchedMax ? escalating(plan, ring) : plan;
+      return keys.length > 1 || request.count > touchedMax ? escalating(plan) : plan;
     },
     // Across partitions, the collections are tried one after another.
     across: stepwise(function* (call) {
@@ -60,7 +60,7 @@ export function multiPop(options: MultiPopOptions): { readonly plan: Planner; re
         const one = { ...request, keys: [key] };
         let result = yield takeOf(one);
         if (result === null) continue;
-        if (isOverLimit(result) && call.attempt !== undefined && options.inChunks !== undefined) {
+        if (isOverLimit(result) && options.inChunks !== undefined) {
           result = yield* options.inChunks(takeOf(one), call);
         }
         yield* checked(result);

@@ -187,7 +187,7 @@ const storedRange = range(-1, -1, true);
 const storeInPartition: Planner = (args, nowMs, ring, runtime) => {
   const plan = storedRange(args, nowMs, ring, runtime);
   if (typeof plan !== "object") return plan;
-  return ring.partitionFor(args[1]!) === ring.partitionFor(args[2]!) ? escalating(plan, ring) : undefined;
+  return ring.partitionFor(args[1]!) === ring.partitionFor(args[2]!) ? escalating(plan) : undefined;
 };
 
 export const sortedRangeCommands = defineCommands("sorted-set", {

@@ -1,14 +1,12 @@
 /** Commands on strings. */
 
-import type { RingcacheError } from "../../../base/errors.ts";
-import { Feature, supports } from "../../../config/features.ts";
 import { fromNow } from "../../../engine/keyspace/expiry.ts";
 import { Code, type Operation, ofKey, operation, setOf } from "../../../engine/keyspace/operation.ts";
 import { boundedNumber, deltaOf, SetFlag } from "../../../engine/operations/types/strings.ts";
 import { integerMin, integerOf, smallIntegerAt } from "../../../storage/integer.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { eachResult, executeOnKeys, fitsOneOperation, operationOnKeys } from "../../execution/multi-key.ts";
+import { executeOnKeys, fitsOneOperation, operationOnKeys } from "../../execution/multi-key.ts";
 import { forEachKey } from "../../execution/operation-list.ts";
 import { executePlan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
@@ -21,7 +19,6 @@ import {
   syntaxError,
   wordOf,
 } from "../../resp/numbers.ts";
-import { planSetPerKey } from "./legacy-commands.ts";
 import { mgetOr } from "./mget.ts";
 
 /** The unit of each expiry option, and whether its argument is a TTL rather than a timestamp. */
@@ -124,22 +121,13 @@ const add =
     return planOfOne(operation(Code.add, [key!], deltaOf(sign * delta)));
   };
 
-const mset: Planner = (args, _nowMs, ring) => {
+const mset: Planner = (args) => {
   if (args.length % 2 === 0) return "ERR wrong number of arguments for 'mset' command";
-  if (!supports(ring.featureLevel, Feature.setEach)) return planSetPerKey(args);
   return fitsOneOperation(args, 2) ? planOfOne(operationOnKeys(Code.setEach, args, 2)) : undefined;
 };
 
-/** Sets the keys of a request across partitions. */
-function setAcrossPartitions(call: Call, ended: (error: RingcacheError | undefined) => void): void {
-  const { args, context } = call;
-  const isKnown = supports(context.ring?.featureLevel ?? Feature.setEach, Feature.setEach);
-  if (!isKnown) eachResult(call, forEachKey(args, setOf, 2), () => {}, ended);
-  else executeOnKeys(call, Code.setEach, 2, ended);
-}
-
 const msetAcrossPartitions = (call: Call): void =>
-  setAcrossPartitions(call, (error) => (error === undefined ? call.ok() : call.fail(error)));
+  executeOnKeys(call, Code.setEach, 2, (error) => (error === undefined ? call.ok() : call.fail(error)));
 
 const msetnx: Planner = (args) => {
   if (args.length % 2 === 0) return "ERR wrong number of arguments for 'msetnx' command";
@@ -151,7 +139,10 @@ function msetnxAcrossPartitions(call: Call): void {
   executeOnKeys(call, Code.exists, 2, (error, count) => {
     if (error !== undefined) call.fail(error);
     else if (count > 0) call.integer(0);
-    else setAcrossPartitions(call, (failed) => (failed === undefined ? call.integer(1) : call.fail(failed)));
+    else
+      executeOnKeys(call, Code.setEach, 2, (failed) =>
+        failed === undefined ? call.integer(1) : call.fail(failed),
+      );
   });
 }
 

@@ -9,14 +9,7 @@ import { defineCommands } from "../../execution/command-definition.ts";
 import type { RedisContext } from "../../execution/session.ts";
 import { writeEach } from "../../execution/write-each.ts";
 import { hubOf } from "../../pubsub/hub.ts";
-import {
-  answer,
-  answerMsMax,
-  type Channels,
-  type Counts,
-  countMethod,
-  type Question,
-} from "../../pubsub/subscribers.ts";
+import { answer, type Channels, type Counts, type Question } from "../../pubsub/subscribers.ts";
 import { channelBytesMax, longChannel } from "../../pubsub/topics.ts";
 import { longPattern } from "../../resp/numbers.ts";
 
@@ -56,19 +49,10 @@ class Inquiry {
 }
 
 async function otherNodes(context: RedisContext): Promise<AskNode[]> {
-  const { ring } = context;
   const { backplane } = hubOf(context);
-  if (ring === undefined || backplane === undefined) return [];
+  if (backplane === undefined) return [];
   await new Promise<void>((resolve) => backplane.whenConnected(resolve));
-  if (backplane.channel === undefined)
-    return backplane.peers.map((peer) => (question) => backplane.ask(peer, question));
-  const members = ring.map.members.filter(({ id }) => id !== ring.nodeId);
-  // A member also fails to answer if it has never had a subscriber.
-  return members.map(
-    ({ id }) =>
-      (question) =>
-        ring.call<Counts>(id, countMethod, question, answerMsMax).catch(() => undefined),
-  );
+  return backplane.peers.map((peer) => (question) => backplane.ask(peer, question));
 }
 
 function channels(of: Channels): (call: Call) => void {

@@ -1,16 +1,8 @@
-/**
- * Executes a queued transaction: as one atomic batch if it fits in one partition, otherwise under slot locks. Commands
- * that touch no data run after the commit. A transaction that publishes takes locks even for a batch, because they
- * order its messages.
- */
-import { RingcacheError } from "../../../base/errors.ts";
 import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
 import { detached, isLimitError, isOverLimit, type Result } from "../../../engine/keyspace/result.ts";
-import { refusalOf } from "../../../node/protocol/refusals.ts";
 import type { Call, Handler } from "../../execution/call.ts";
-import { upgradeIncomplete } from "../../execution/feature-level.ts";
-import { type Isolation, isolate, transactionsOf } from "../../execution/isolation.ts";
-import { eachResult, executeAtomicBatch, isOneSlot, ofOnePartition } from "../../execution/multi-key.ts";
+import { type Isolation, isolate } from "../../execution/isolation.ts";
+import { eachResult, executeAtomicBatch, ofOnePartition } from "../../execution/multi-key.ts";
 import { joined, type OperationList } from "../../execution/operation-list.ts";
 import type { Plan } from "../../execution/plan.ts";
 import { planOf } from "../../execution/reply-plan.ts";
@@ -36,8 +28,6 @@ export class Exec {
   readonly #watched: WatchedKeys;
   /** By position in the queue; undefined: the request has no plan. */
   readonly #plans: (Plan | string | undefined)[] = [];
-  /** Whether all members support slot locks. The feature level is checked only once per EXEC. */
-  readonly #hasLocks: boolean;
   /** That happens after the commit, so its messages are deferred too, to keep their place. */
   readonly #changesSubscriptions: boolean;
   readonly #publishesUnderLocks: boolean;
@@ -48,10 +38,8 @@ export class Exec {
     this.#call = call;
     this.#queued = queued;
     this.#watched = watched;
-    this.#hasLocks = transactionsOf(call.context) !== undefined;
     this.#changesSubscriptions = queued.some(({ spec }) => spec.name.endsWith("subscribe"));
-    this.#publishesUnderLocks =
-      this.#hasLocks && !this.#changesSubscriptions && queued.some(({ spec }) => isPublish(spec));
+    this.#publishesUnderLocks = !this.#changesSubscriptions && queued.some(({ spec }) => isPublish(spec));
   }
 
   /** Plans the requests in chunks, then executes them. */
@@ -61,7 +49,7 @@ export class Exec {
     for (const { spec, args } of this.#queued.slice(plans.length, plans.length + plansPerChunk)) {
       const planner = dataCommands[spec.name]?.plan;
       const plan = planner && planOf(call, planner, args);
-      if (typeof plan === "string" && (isLimitError(plan) || plan === upgradeIncomplete)) {
+      if (typeof plan === "string" && isLimitError(plan)) {
         call.error(plan);
         return;
       }
@@ -82,20 +70,15 @@ export class Exec {
       return;
     }
     const { operations, isTruncated } = together;
-    const tooLarge = (): void => {
-      if (this.#hasLocks || !isOneSlot(operations)) this.#underLocks();
-      else call.fail(new RingcacheError("OPERATION_TOO_LARGE", refusalOf("OPERATION_TOO_LARGE", "")));
-    };
-    const markers = this.#hasLocks ? [atomic] : [];
-    const first = markers.length + guards.length;
-    if (isTruncated) tooLarge();
+    const first = 1 + guards.length;
+    if (isTruncated) this.#underLocks();
     else if (operations.length === 0) this.#replyWith(call, []);
     else if (this.#publishesUnderLocks) {
       if (this.#plans.some((plan) => typeof plan === "object" && !isFinal(plan))) this.#underLocks();
       else this.#asLockedBatch(operations, guards.length);
     } else {
-      executeAtomicBatch(call, [...markers, ...operations], (error, results) => {
-        if (error?.code === "OPERATION_TOO_LARGE" || (this.#hasLocks && results[0] === 0)) tooLarge();
+      executeAtomicBatch(call, [atomic, ...operations], (error, results) => {
+        if (error?.code === "OPERATION_TOO_LARGE" || results[0] === 0) this.#underLocks();
         else if (error !== undefined) call.fail(error);
         else if (results.slice(0, first).some((result) => result !== 1)) abort(call);
         else this.#replyWith(call, results.slice(first));

@@ -5,7 +5,6 @@ import type { Result } from "../../../engine/keyspace/result.ts";
 import type { Call } from "../../execution/call.ts";
 import { clusterRefusal } from "../../execution/cluster-refusal.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { transactionsOf } from "../../execution/isolation.ts";
 import { eachResult } from "../../execution/multi-key.ts";
 import { forEachKey } from "../../execution/operation-list.ts";
 import type { Session, Transaction } from "../../execution/session.ts";
@@ -62,8 +61,7 @@ function watch(call: Call): void {
     known.add(key, versions as number[]);
     session.watchedBytes = known.sizeBytes;
   };
-  const code = transactionsOf(call.context) === undefined ? Code.version : Code.watch;
-  const asked = forEachKey(args, (key) => ofKey(code, key));
+  const asked = forEachKey(args, (key) => ofKey(Code.watch, key));
   eachResult(call, asked, each, (error) => (error === undefined ? call.ok() : call.fail(error)));
 }
 

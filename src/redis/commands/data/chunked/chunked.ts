@@ -1,6 +1,5 @@
 /** Commands whose one operation can be too large. It then runs in chunks under the slot's lock, with the same result. */
 
-import { Feature, supports } from "../../../../config/features.ts";
 import { Code, type Operation } from "../../../../engine/keyspace/operation.ts";
 import { storedBytesMax } from "../../../../engine/keyspace/packed.ts";
 import { type Result, resultSizeBytes } from "../../../../engine/keyspace/result.ts";
@@ -34,18 +33,18 @@ export function chunked(planner: Planner, { isNeeded, execute }: Chunking): Chun
   return {
     plan: (args, nowMs, ring, runtime) => {
       const plan = planner(args, nowMs, ring, runtime);
-      if (typeof plan !== "object" || !supports(ring.featureLevel, Feature.transactions)) return plan;
+      if (typeof plan !== "object") return plan;
       const needed = isNeeded(plan.operations.at(0)!);
-      if (needed === "maybe") return escalating(plan, ring);
+      if (needed === "maybe") return escalating(plan);
       return needed ? undefined : plan;
     },
     across: handlerOf(planner, execute),
   };
 }
 
-/** Without locks, chunks would not be atomic. */
-export function escalating(plan: Plan, { featureLevel }: Parameters<Planner>[2]): Plan {
-  return supports(featureLevel, Feature.transactions) ? { ...plan, mayEscalate: true } : plan;
+/** The plan, for a command whose `across` takes over if the operation exceeds a limit. */
+export function escalating(plan: Plan): Plan {
+  return { ...plan, mayEscalate: true };
 }
 
 /** Whether the keys are in one partition, and few enough for an operation that reads all of each. */
@@ -67,10 +66,7 @@ export function handlerOf(planner: Planner, execute: Chunking["execute"]): Handl
 /** For a command with any number of members as arguments. */
 export function variadic(planner: Planner, execute: Chunking["execute"] = byValues): Chunked {
   return {
-    plan: (args, nowMs, ring, runtime) =>
-      isLong(args) && supports(ring.featureLevel, Feature.transactions)
-        ? undefined
-        : planner(args, nowMs, ring, runtime),
+    plan: (args, nowMs, ring, runtime) => (isLong(args) ? undefined : planner(args, nowMs, ring, runtime)),
     across: handlerOf(planner, execute),
     isolation: "resumable",
   };

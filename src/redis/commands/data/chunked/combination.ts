@@ -59,7 +59,7 @@ export function* combined(
       ? (members: Member[]) => intersect(members, others, aggregate)
       : yield* subtracting(call, first, others);
   const table = new MemberTable(first.count, call.context.runtime);
-  yield* eachPage(call, first, first.count, function* (page) {
+  yield* eachPage(first, first.count, function* (page) {
     for (const { name, score } of yield* select(membersOf(first, page))) table.add(name, score);
     yield* table.account();
   });
@@ -67,10 +67,10 @@ export function* combined(
 }
 
 /** Stops at `limit`. */
-export function* intersectionSize(call: Call, inputs: readonly Input[], limit: number): Steps<number> {
+export function* intersectionSize(inputs: readonly Input[], limit: number): Steps<number> {
   const [first, ...others] = inputs as [Input, ...Input[]];
   let count = 0;
-  yield* eachPage(call, first, first.count, function* (page) {
+  yield* eachPage(first, first.count, function* (page) {
     count += (yield* intersect(membersOf(first, page), others, Aggregate.sum)).length;
     return count < limit;
   });
@@ -81,7 +81,7 @@ function* union(call: Call, inputs: readonly Input[], aggregate: Aggregate): Ste
   const total = inputs.reduce((sum, { count }) => sum + count, 0);
   const table = new MemberTable(total, call.context.runtime);
   for (const input of inputs) {
-    yield* eachPage(call, input, input.count, function* (page) {
+    yield* eachPage(input, input.count, function* (page) {
       for (const { name, score } of membersOf(input, page)) {
         const i = table.indexOf(name);
         if (i < 0) table.add(name, score);

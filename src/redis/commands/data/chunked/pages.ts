@@ -3,11 +3,9 @@ import { noBytes } from "../../../../engine/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
 import { PackedCursor } from "../../../../engine/keyspace/packed.ts";
 import { isOverLimit, type Result } from "../../../../engine/keyspace/result.ts";
-import { putOf } from "../../../../engine/operations/types/entries.ts";
 import { byRankOf } from "../../../../engine/operations/types/lists.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span, spanOf } from "../../../../storage/span.ts";
-import type { Call } from "../../../execution/call.ts";
 import { ask, checked, type Steps } from "../../../execution/steps.ts";
 
 /** Up to about 10 ms of work at the owner. A larger member gets a page of its own. */
@@ -69,17 +67,15 @@ export class Pager {
 /** Returning false ends the iteration. */
 type Visit = (page: Span) => Steps<unknown>;
 
-/** Visits lists and sorted sets in order. Without a lock, only a single read is consistent. */
-export function* eachPage(call: Call, source: Collection, count: number, visit: Visit): Steps {
+/** Visits lists and sorted sets in order. Requires the source's lock. */
+export function* eachPage(source: Collection, count: number, visit: Visit): Steps {
   const { key, type } = source;
   function* visitAll(members: Span): Steps<boolean> {
     for (const page of pagesOf(type, members)) if ((yield* visit(page)) === false) return false;
     return true;
   }
   if (count === 0) return;
-  if (call.attempt === undefined)
-    yield* visitAll(yield* ask<Span>(operation(Code.members, [key], { flags: type })));
-  else if (type === Type.list || type === Type.sortedSet) {
+  if (type === Type.list || type === Type.sortedSet) {
     for (const pager = new Pager(count); !pager.isDone; ) {
       const members = yield* pager.next<Span>(function* (wanted) {
         return yield byRankOf(key, type, pager.offset, pager.offset + wanted - 1);
@@ -109,15 +105,4 @@ export interface Destination extends Collection {
   readonly notification: string;
   /** See `engine/keyspace/expiry.ts`. */
   readonly expiry?: number;
-}
-
-/** Under the destination's lock. No page is empty, and each stays valid until `finish`. */
-export interface Replacement {
-  add(page: Span): Steps;
-  /** Requires at least one page. */
-  finish(): Steps;
-}
-
-export function putOfPage({ key, type, expiry = 0 }: Destination, { buffer }: Span): Operation {
-  return putOf(key, buffer, { flags: type << 16, expiry });
 }

@@ -3,7 +3,6 @@ import type { Redis } from "ioredis";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../../../tests/support/redis/memory-cluster.ts";
 import type { NodeConfig } from "../../../../config/config.ts";
-import { thisRelease } from "../../../../config/release.ts";
 import { Code } from "../../../../engine/keyspace/operation.ts";
 import { partsOf } from "../../../../engine/operations/execute.ts";
 import { imagesOf } from "../../../../node/backup/exported-partition.ts";
@@ -18,10 +17,8 @@ const oldMembers = namesOf("old", oldCount);
 const newMembers = namesOf("new".repeat(130), newCount);
 type Type = "set" | "zset" | "hash" | "list";
 
-async function start(config: Partial<NodeConfig> = {}, about = thisRelease): Promise<MemoryCluster> {
-  const cluster = await MemoryCluster.start({ partitions: 8, requestDeadlineMs: 30_000, ...config }, 3, {
-    about,
-  });
+async function start(config: Partial<NodeConfig> = {}): Promise<MemoryCluster> {
+  const cluster = await MemoryCluster.start({ partitions: 8, requestDeadlineMs: 30_000, ...config }, 3, {});
   onTestFinished(() => cluster.close());
   return cluster;
 }
@@ -236,16 +233,4 @@ test("a result that exceeds the memory limit for eviction-exempt keys is refused
   for (const key of namesOf("kept{a}", 4))
     replies.push(await client.copy("source", key).then(String, ({ message }: Error) => message));
   expect([replies[0], replies[3]]).toEqual(["1", expect.stringMatching(/^OOM .*exempt/)]);
-});
-
-test("nothing is staged while older nodes may be members", async () => {
-  const cluster = await start({}, { ...thisRelease, level: 3 });
-  const [from, to] = await prepare(cluster, "set");
-  const sent = vi.spyOn(cluster.nodes[0]!, "execute");
-  const client = cluster.client(0);
-  await client.rename(from, to);
-  expect(await membersOf(client, to)).toEqual(newMembers);
-  expect(sent.mock.calls.flatMap(([request]) => partsOf(request).map(({ code }) => code))).not.toContain(
-    Code.stage,
-  );
 });

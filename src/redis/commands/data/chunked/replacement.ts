@@ -1,21 +1,22 @@
 /** Replaces a key's value with a collection that comes page by page. */
 
-import { Feature, supports } from "../../../../config/features.ts";
 import { Code, ofKey } from "../../../../engine/keyspace/operation.ts";
 import { countOf } from "../../../../engine/keyspace/packed.ts";
+import { putOf } from "../../../../engine/operations/types/entries.ts";
 import { stageOf, swapOf } from "../../../../engine/operations/types/staging.ts";
 import type { Span } from "../../../../storage/span.ts";
-import type { Call } from "../../../execution/call.ts";
 import { ask, ChunkWriter, checked, type Steps } from "../../../execution/steps.ts";
-import { inPlace } from "./legacy-replacement.ts";
-import { type Destination, joinPages, putOfPage, type Replacement } from "./pages.ts";
+import type { Destination } from "./pages.ts";
 
-export function replacementOf({ context: { ring } }: Call, destination: Destination): Replacement {
-  return supports(ring!.featureLevel, Feature.staging) ? staged(destination) : inPlace(destination);
+/** Under the destination's lock. No page is empty, and each stays valid until `finish`. */
+interface Replacement {
+  add(page: Span): Steps;
+  /** Requires at least one page. */
+  finish(): Steps;
 }
 
 /** The key changes in the last write. A single page needs no staging, so each is held until the next one comes. */
-function staged(destination: Destination): Replacement {
+export function replacementOf(destination: Destination): Replacement {
   const { key, type, notification, expiry = 0 } = destination;
   let held: Span | undefined;
   let count = 0;
@@ -30,25 +31,20 @@ function staged(destination: Destination): Replacement {
     },
     *finish() {
       if (count > 0) yield* stage(held!);
-      const write = count > 0 ? swapOf(key, count, expiry) : putOfPage(destination, held!);
+      const write =
+        count > 0 ? swapOf(key, count, expiry) : putOf(key, held!.buffer, { flags: type << 16, expiry });
       yield* checked(yield* new ChunkWriter(notification).write(write));
     },
   };
 }
 
-/** Deletes the key if there are no pages. Without a lock, the pages must fit in one write. */
-export function* storePages(call: Call, destination: Destination, pages: Iterable<Span>): Steps {
-  const remove = ofKey(Code.delete, destination.key);
-  if (call.attempt === undefined) {
-    const whole = joinPages([...pages]);
-    yield* ask(whole.length === 0 ? remove : putOfPage(destination, whole));
-    return;
-  }
-  const replacement = replacementOf(call, destination);
+/** Deletes the key if there are no pages. */
+export function* storePages(destination: Destination, pages: Iterable<Span>): Steps {
+  const replacement = replacementOf(destination);
   let isEmpty = true;
   for (const page of pages) {
     isEmpty = false;
     yield* replacement.add(page);
   }
-  yield* isEmpty ? ask(remove) : replacement.finish();
+  yield* isEmpty ? ask(ofKey(Code.delete, destination.key)) : replacement.finish();
 }

@@ -38,7 +38,7 @@ export const restores: Chunking = {
       notification: "restore",
       expiry: restore.numbers[At.restore.expiry]!,
     };
-    yield* storePages(call, destination, pagesOf(type, body));
+    yield* storePages(destination, pagesOf(type, body));
     return ok;
   },
 };

@@ -84,7 +84,7 @@ function* distinctSample(
 ): Steps<Span> {
   const parts: Span[] = [];
   let [wanted, unseen] = [count, size];
-  yield* eachPage(call, { key: keys[0]!.buffer, type }, size, function* (page) {
+  yield* eachPage({ key: keys[0]!.buffer, type }, size, function* (page) {
     const chosen: Uint8Array[] = [];
     for (const all = new PackedCursor(type, page); all.next(); unseen--) {
       if (call.context.runtime.random() * unseen >= wanted) continue;
@@ -183,10 +183,10 @@ export function* popSorted({ keys, flags, numbers }: Operation, call: Call): Ste
 }
 
 /** ZRANGESTORE. It reads the whole range first, because the destination may be the source. */
-export function* storeRange(store: Operation, call: Call): Steps<Result> {
+export function* storeRange(store: Operation): Steps<Result> {
   const type = Type.sortedSet;
   const read = { ...store, code: Code.sortedRange, keys: store.keys.slice(1) };
-  const parts = call.attempt === undefined ? [yield* ask<Span>(read)] : yield* readRange(read);
+  const parts = yield* readRange(read);
   let count = 0;
   function* pages(): Generator<Span> {
     for (const members of parts) {
@@ -194,7 +194,7 @@ export function* storeRange(store: Operation, call: Call): Steps<Result> {
       yield* pagesOf(type, members);
     }
   }
-  yield* storePages(call, { key: store.keys[0]!.buffer, type, notification: "zrangestore" }, pages());
+  yield* storePages({ key: store.keys[0]!.buffer, type, notification: "zrangestore" }, pages());
   return count;
 }
 
