@@ -5,6 +5,7 @@ import type { ExportMetadata } from "../../node/backup/exported-partition.ts";
 import { type Attic, type AtticFile, listAttic } from "../client/attic.ts";
 import { type Source, withSource } from "../client/backup-files.ts";
 import { type ClientContext, printResult } from "../client/client.ts";
+import { alignColumns, type Fact, factLine } from "../terminal/columns.ts";
 import { printable } from "../terminal/printable.ts";
 import { Progress } from "../terminal/progress.ts";
 import { formatBytes } from "../terminal/status-view.ts";
@@ -33,7 +34,7 @@ async function inspectFile(path: string, context: ClientContext): Promise<number
   );
   const { platform, partitions, release, atMs } = about;
   const known = { platform, release, at_ms: atMs, partitions, entries: total, size_bytes: sizeBytes };
-  const lines = [
+  const facts: Fact[] = [
     ["state", "complete and valid"],
     ["platform", about.platform],
     ["made", `${dateTime.format(atMs)}, by ringcache ${about.release}`],
@@ -41,7 +42,7 @@ async function inspectFile(path: string, context: ClientContext): Promise<number
     ["entries", total.toLocaleString("en-US")],
     ["size", formatBytes(sizeBytes)],
   ];
-  const words = lines.map(([name, value]) => `${name!.padEnd(16)}${value}\n`).join("");
+  const words = facts.map((fact) => `${factLine(fact)}\n`).join("");
   await printResult(context, { ...known, entries_by_partition: entries }, words);
   return 0;
 }
@@ -90,16 +91,15 @@ async function reportOf(file: AtticFile, context: ClientContext): Promise<FileRe
 }
 
 function tableOf(files: readonly FileReport[]): string {
-  const width = files.reduce((widest, { name }) => Math.max(widest, name.length), "FILE".length);
-  const line = (name: string, entries: string, size: string, rest: string): string =>
-    `${printable(`${name.padEnd(width)}  ${entries.padStart(11)}  ${size.padStart(8)}  ${rest}`)}\n`;
   const rows = files.map(({ name, restorable, entries, size_bytes, at_ms, problem }) => {
     const [count, note] = restorable
       ? [entries.toLocaleString("en-US"), ""]
       : ["-", `  not restorable: ${problem}`];
-    return line(name, count, formatBytes(size_bytes), dateTime.format(at_ms) + note);
+    return [name, count, formatBytes(size_bytes), dateTime.format(at_ms) + note];
   });
-  return line("FILE", "ENTRIES", "SIZE", "WRITTEN") + rows.join("");
+  const columns = [{}, { width: 11, right: true }, { width: 8, right: true }];
+  const lines = alignColumns([["FILE", "ENTRIES", "SIZE", "WRITTEN"], ...rows], columns);
+  return lines.map((line) => `${printable(line)}\n`).join("");
 }
 
 async function read(source: Source, { runtime, terminal }: ClientContext): Promise<Contents> {

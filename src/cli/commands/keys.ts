@@ -1,6 +1,7 @@
 import type { KeyPage, KeySummary } from "../../http/keys/browse.ts";
 import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, exchange, parseJsonResponse } from "../client/client.ts";
+import { alignColumns } from "../terminal/columns.ts";
 import { printable } from "../terminal/printable.ts";
 import { formatBytes } from "../terminal/status-view.ts";
 
@@ -9,15 +10,17 @@ export async function keys(context: ClientContext): Promise<number> {
   const { operands, values, terminal } = context;
   const [pattern = "*"] = operands;
   let [cursor, count, ownerWidth] = [0, 0, "OWNER".length];
-  const row = ([type, size, ttl, owner, key]: Cells): string =>
-    [type.padEnd(6), size.padStart(10), ttl.padStart(10), owner.padEnd(ownerWidth), key].join("  ");
+  const number = { width: 10, right: true };
   do {
     const page = await fetchPage(context, pattern, cursor);
     cursor = page.cursor;
     if (page.keys.length === 0) continue;
     for (const { owner } of page.keys) ownerWidth = Math.max(ownerWidth, owner.length);
-    const lines = page.keys.map((key) => (values.json ? JSON.stringify(key) : row(cellsOf(key))));
-    if (count === 0 && !values.json) lines.unshift(row(["TYPE", "SIZE", "TTL", "OWNER", "KEY"]));
+    const head = count === 0 ? [["TYPE", "SIZE", "TTL", "OWNER", "KEY"]] : [];
+    const columns = [{ width: 6 }, number, number, { width: ownerWidth }];
+    const lines = values.json
+      ? page.keys.map((key) => JSON.stringify(key))
+      : alignColumns([...head, ...page.keys.map(cellsOf)], columns);
     count += page.keys.length;
     await context.out(lines.map((line) => `${printable(line)}\n`).join(""));
   } while (cursor > 0 && terminal.stdout.writable);

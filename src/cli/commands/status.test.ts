@@ -234,7 +234,7 @@ test("the detail view shows a node's partitions, load and hottest keys", () => {
   const { facts, head, rows } = viewOfNode(shown, "node-1", { colours: false });
   expect([...facts, "", head, ...rows].join("\n")).toBe(
     `node            node-1
-release         -
+release         0.1.0
 HTTP            127.0.0.1:8081
 peer            127.0.0.1:7001
 zone            -

@@ -1,7 +1,7 @@
-import { firstReleases } from "../../config/release.ts";
 import type { StatusReport } from "../../reports/report.ts";
 import { type ClientContext, printResult, requestJson } from "../client/client.ts";
 import { Members } from "../client/members.ts";
+import { factLine } from "../terminal/columns.ts";
 
 /** `ringcache upgrade [--finish]` */
 export async function upgrade(context: ClientContext): Promise<number> {
@@ -20,17 +20,15 @@ export async function upgrade(context: ClientContext): Promise<number> {
 
 /** Lists the nodes by release and suggests the next step. */
 export function formatUpgrade(report: StatusReport): string {
-  const { members, clients = [], feature_level: used = firstReleases.level } = report;
+  const { members, clients = [], feature_level: used } = report;
   const idsOf = new Map<string, string[]>();
-  const levels = [...members, ...clients].map(
-    ({ id, release = firstReleases.release, feature_level = firstReleases.level }) => {
-      idsOf.set(release, [...(idsOf.get(release) ?? []), id]);
-      return feature_level;
-    },
-  );
+  const levels = [...members, ...clients].map(({ id, release, feature_level }) => {
+    idsOf.set(release, [...(idsOf.get(release) ?? []), id]);
+    return feature_level;
+  });
   levels.sort((a, b) => a - b);
   const [lowest = used, highest = used] = [levels[0], levels.at(-1)];
-  const lines = [...idsOf].sort().map(([release, ids]) => `${release.padEnd(16)}${ids.join(", ")}`);
+  const lines = [...idsOf].sort().map(([release, ids]) => factLine([release, ids.join(", ")]));
   const next =
     lowest < highest
       ? "The cluster runs two releases. You can upgrade the remaining nodes or roll back."
@@ -38,5 +36,5 @@ export function formatUpgrade(report: StatusReport): string {
         ? `Every node supports feature level ${highest}. It is enabled an hour after the last older node has left, or now with --finish; ` +
           "until then you can roll back to the previous release."
         : "There is nothing to finish.";
-  return `${[...lines, `${"feature level".padEnd(16)}${used}`, "", next].join("\n")}\n`;
+  return `${[...lines, factLine(["feature level", `${used}`]), "", next].join("\n")}\n`;
 }

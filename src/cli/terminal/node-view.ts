@@ -1,10 +1,9 @@
 /** The detail view of one node in `ringcache top`. */
 import { counted } from "../../base/counted.ts";
 import type { NodeSample } from "../../reports/report.ts";
+import { type Fact, factLine } from "./columns.ts";
 import { formatDuration } from "./progress.ts";
 import {
-  type Fact,
-  factLine,
   formatBytes,
   formatCount,
   formatDisk,
@@ -43,7 +42,7 @@ export function viewOfNode({ report, samples }: StatusSnapshot, id: string, { co
 
 function memberFacts(member: Member): Fact[] {
   return [
-    ["release", member.release ?? "-"],
+    ["release", member.release],
     ["HTTP", member.http || "-"],
     ["peer", member.peer],
     ["zone", member.zone || "-"],

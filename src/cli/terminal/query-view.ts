@@ -2,14 +2,12 @@
 import { counted } from "../../base/counted.ts";
 import { missesOf, type QueryReport, type TableReport } from "../../reports/query-report.ts";
 import { costMsOf } from "../../telemetry/metrics/query-metrics.ts";
+import { alignColumns, type Fact, factLine } from "./columns.ts";
 import { printable } from "./printable.ts";
 import {
-  type Fact,
-  factLine,
   formatCount,
   formatSeconds,
   formatShare,
-  largest,
   type StatusSnapshot,
   truncateTo,
   type View,
@@ -70,12 +68,10 @@ function tableLines(tables: readonly TableReport[]): string[] {
         printable(advice),
       ]),
   ];
-  const widths = [0, 1, 2, 3, 4].map((i) => largest(rows.map((row) => row[i]!.length)));
-  const pad = (cell: string, i: number): string =>
-    i === 0 ? cell.padEnd(widths[0]!) : cell.padStart(widths[i] ?? 0);
+  const right = { right: true };
   const more = tables.length - tablesShownMax;
   return [
-    ...rows.map((row) => row.map(pad).join("  ").trimEnd()),
+    ...alignColumns(rows, [{}, right, right, right, right]).map((line) => line.trimEnd()),
     ...(more > 0 ? [`and ${more} more, which --json lists`] : []),
   ];
 }

@@ -1,11 +1,11 @@
 /** Renders `ringcache status` as lines of text, with pure functions of the nodes' reports. */
 
 import { counted } from "../../base/counted.ts";
-import { firstReleases } from "../../config/release.ts";
 import type { NamespaceReport } from "../../reports/namespace-report.ts";
 import type { QueryReport } from "../../reports/query-report.ts";
 import type { NodeSample, Samples, StatusReport } from "../../reports/report.ts";
 import { mergeUnsaved } from "../../reports/unsaved-report.ts";
+import { alignColumns, type Fact, factLine } from "./columns.ts";
 import { shortOfCopies } from "./missing-copies.ts";
 import { printable } from "./printable.ts";
 import type { Choice } from "./screen.ts";
@@ -85,12 +85,6 @@ export function viewOf({ report, samples }: StatusSnapshot, options: ViewOptions
     rows: rows.map((row, i) => (rankOf(members[i]!) < healthyRank ? paint(row, yellow) : row)),
     nodes,
   };
-}
-
-export type Fact = readonly [name: string, value: string];
-
-export function factLine([name, value]: Fact): string {
-  return `${name.padEnd(16)}${value}`;
 }
 
 /** Returns a function that truncates lines to `columns`, or leaves them whole if that is undefined. */
@@ -191,8 +185,8 @@ function ratesOf(samples: readonly NodeSample[]): [string, string][] {
 }
 
 /** Lists only the distinct releases. `ringcache upgrade` shows each node's. */
-function formatReleases({ members, feature_level: level = firstReleases.level }: StatusReport): string {
-  const releases = new Set(members.map(({ release }) => release ?? firstReleases.release));
+function formatReleases({ members, feature_level: level }: StatusReport): string {
+  const releases = new Set(members.map(({ release }) => release));
   return `${[...releases].sort().join(" and ")}, feature level ${level}`;
 }
 
@@ -282,11 +276,10 @@ export function hottestKeys(samples: Samples): string[] {
     keys.map(({ key, operations_per_second: rate }) => ({ node, rate, key })),
   );
   if (all.length === 0) return ["HOTTEST KEYS", "no hot keys"];
-  const width = largest(all.map(({ node }) => node.length));
-  const lines = all
+  const rows = all
     .sort((a, b) => b.rate - a.rate)
-    .map(({ node, rate, key }) => `${formatCount(rate).padStart(9)}  ${node.padEnd(width)}  ${key}`);
-  return [`${"OPS/S".padStart(9)}  ${"NODE".padEnd(width)}  KEY`, ...lines];
+    .map(({ node, rate, key }) => [formatCount(rate), node, key]);
+  return alignColumns([["OPS/S", "NODE", "KEY"], ...rows], [{ width: 9, right: true }, {}]);
 }
 
 function tableOf(members: readonly Member[], samples: Samples, width: number | undefined): string[] {
@@ -305,15 +298,8 @@ function tableOf(members: readonly Member[], samples: Samples, width: number | u
     if (last === 0) break;
     shown = shown.filter(({ dropOrder }) => dropOrder !== last);
   }
-  return Array.from({ length: members.length + 1 }, (_, row) =>
-    shown
-      .map((column) => {
-        const cell = column.cells[row]!;
-        return column.right === true ? cell.padStart(widthOf(column)) : cell.padEnd(widthOf(column));
-      })
-      .join("  ")
-      .trimEnd(),
-  );
+  const rows = Array.from({ length: members.length + 1 }, (_, row) => shown.map(({ cells }) => cells[row]!));
+  return alignColumns(rows, shown).map((line) => line.trimEnd());
 }
 
 export function stateOf({ leaving, dead }: Member): string {
