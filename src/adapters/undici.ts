@@ -69,7 +69,7 @@ interface VaryGroup {
   readonly id: string;
 }
 
-/** The groups of a URL, oldest first. 0.2.0 reads and writes only the first. */
+/** The groups of a URL, oldest first: this one, and then `more`. */
 interface VaryIndex extends VaryGroup {
   readonly more?: readonly VaryGroup[];
 }

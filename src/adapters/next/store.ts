@@ -1,6 +1,6 @@
 /**
  * The entries and tags behind both handlers. The tag manifest decides whether an entry is fresh. Entries also carry cache
- * tags, so that a revalidation frees their memory, and `cache.invalidateTag` and 0.2.0 instances can invalidate them.
+ * tags, so that a revalidation frees their memory, and `cache.invalidateTag` can invalidate them.
  */
 import cluster from "node:cluster";
 import { createHash } from "node:crypto";
@@ -21,7 +21,6 @@ import type { Durations } from "./types.ts";
 const ttlSecondsMax = 365 * 24 * 3_600;
 /** Leaves room for namespaces. The key of a cached function contains its arguments, and can have any length. */
 const keyBytesMax = keySizeBytesMax - 256;
-const pathTagPrefix = "_N_T_";
 
 interface Revalidation {
   readonly tag: string;
@@ -32,8 +31,6 @@ interface Revalidation {
 interface Namespaces {
   readonly entries: Cache;
   readonly manifest: TagManifest;
-  /** Where 0.2.0 records when a path was revalidated. It treats a missing path as just revalidated. */
-  readonly legacyPaths: Cache<number>;
 }
 
 export class Store {
@@ -102,17 +99,12 @@ export class Store {
     softTags: readonly string[],
     startedMs: number,
   ): Promise<Freshness> {
-    const { manifest, legacyPaths } = await this.#open();
+    const manifest = await this.manifest();
     const all = [...new Set([...tags, ...softTags])];
     await Promise.all(all.map((tag) => this.#revalidations.settled(tag)));
     const hasFailed = (tag: string) => (this.#failed.get(tag)?.atMs ?? -Infinity) >= Math.floor(startedMs);
     if (this.#failed.hasOverflowed || all.some(hasFailed)) return "expired";
-    const [freshness, paths] = await Promise.all([
-      manifest.freshness(all, startedMs),
-      legacyPaths.getMany(softTags.map(cacheTag)),
-    ]);
-    for (const error of paths.errors.values()) throw error;
-    return [...paths.values()].some((atMs) => startedMs < atMs) ? "expired" : freshness;
+    return await manifest.freshness(all, startedMs);
   }
 
   /** Rejects if a partition is unreachable. The revalidation is then retried in the background. */
@@ -140,14 +132,13 @@ export class Store {
   }
 
   async #revalidate({ tag, atMs, expireSeconds }: Revalidation): Promise<void> {
-    const { entries, manifest, legacyPaths } = await this.#open();
+    const { entries, manifest } = await this.#open();
     await Promise.all([
       manifest.revalidate(tag, atMs, expireSeconds),
       entries.invalidateTag(cacheTag(tag), { mode: expireSeconds === 0 ? "delete" : "expire" }),
       // Loads from the same millisecond count as revalidated, so the reload has to start in a later one.
       keptAlive(systemRuntime, sleep(systemRuntime, 3)),
     ]);
-    if (expireSeconds === 0 && tag.startsWith(pathTagPrefix)) await legacyPaths.delete(cacheTag(tag));
   }
 
   async #open(): Promise<Namespaces> {
@@ -156,7 +147,6 @@ export class Store {
     this.#namespaces ??= {
       entries: cache.namespace("next", { serializer: "structured", failFast: true }),
       manifest: new TagManifest(cache),
-      legacyPaths: cache.namespace<number>("next-paths", { serializer: "json", failFast: true }),
     };
     return this.#namespaces;
   }
