@@ -58,7 +58,7 @@ function libraryChunkOf(id, context) {
   if (closureOf("ring/index", context).has(id)) return "ring";
   if (closureOf("index", context).has(id)) return "cache";
   // `attach` loads its own chunk, which needs this code too.
-  return /[\\/]query-cache[\\/]/.test(id) && closureOf("adapters/postgres", context).has(id)
+  return /[\\/]build[\\/](query-cache|base)[\\/]/.test(id) && closureOf("adapters/postgres", context).has(id)
     ? "queries"
     : null;
 }

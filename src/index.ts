@@ -15,14 +15,7 @@ export type { RateLimit, RateLimitOptions } from "./library/counters.ts";
 export { type CreateCacheOptions, createCache } from "./library/create-cache.ts";
 export type { CodecOptions, CompressOptions } from "./library/encoding/codec.ts";
 export type { Results } from "./library/encoding/results.ts";
-export {
-  bytesSerializer,
-  jsonSerializer,
-  type Serializer,
-  type SerializerName,
-  stringSerializer,
-  structuredSerializer,
-} from "./library/encoding/serializers.ts";
+export type { Serializer, SerializerName } from "./library/encoding/serializers.ts";
 export type { Entry, Stored } from "./library/entries.ts";
 export type { ClearOptions, InvalidateOptions } from "./library/invalidating.ts";
 export type { IterationOptions } from "./library/iteration.ts";
@@ -53,4 +46,3 @@ export { CacheNode } from "./node/node.ts";
 export type { BindOptions } from "./process/process-binding.ts";
 export type { StatsReport, StatusReport } from "./reports/report.ts";
 export { Embedded } from "./ring/member-options.ts";
-export { type NodeSnapshot, type Rates, ratesBetween } from "./telemetry/metrics/snapshot.ts";

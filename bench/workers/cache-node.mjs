@@ -2,7 +2,7 @@
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { Code, ofKey, setOf } from "../../build/engine/keyspace/operation.js";
-import { bytesSerializer, createCache } from "../../build/index.js";
+import { createCache } from "../../build/index.js";
 import { startRedis } from "../../build/redis/server/server.js";
 import { silentLog as log } from "../../build/telemetry/log.js";
 import { Via } from "../../build/telemetry/metrics/operations.js";
@@ -19,7 +19,7 @@ let valueBytes;
 serve({
   /** `options` are passed on to `createCache`. */
   async join(coordination, node, options = {}) {
-    cache = await createCache({ node, coordination, serializer: bytesSerializer, ...plain, ...options });
+    cache = await createCache({ node, coordination, serializer: "bytes", ...plain, ...options });
   },
   /** Further nodes in this process, which only serve. */
   async host(coordination, names, options = {}) {

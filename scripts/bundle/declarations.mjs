@@ -1,5 +1,4 @@
 /** Selects the type declarations that the package ships and adapts them to TypeScript 5 projects. */
-import { withDeprecations } from "./public-api.mjs";
 import { usedDeclarations } from "./used-declarations.mjs";
 
 const importPattern = /(^(?:import|export) [^"\n]*from |^import |\bimport\()"([^"]+)"/gm;
@@ -19,7 +18,7 @@ export function declarations(entries) {
     name: "declarations",
     generateBundle() {
       for (const [name, used] of usedDeclarations(entries)) {
-        const text = withDeprecations(name, used)
+        const text = used
           .replace(importPattern, (statement, prefix, specifier) => {
             if (specifier.startsWith("node:")) return statement;
             if (!specifier.startsWith(".")) {

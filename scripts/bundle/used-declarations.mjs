@@ -2,6 +2,7 @@
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";
 import { parseSync } from "rolldown/utils";
+import { withoutInternals } from "./public-api.mjs";
 
 /** In place of a name: all declarations of a module. */
 const everything = "*";
@@ -31,7 +32,7 @@ export function usedDeclarations(entries) {
 
 function parse(module) {
   const file = `build/${module}.d.ts`;
-  const text = readFileSync(file, "utf8");
+  const text = withoutInternals(readFileSync(file, "utf8"));
   const { program, errors } = parseSync(file, text);
   if (errors.length > 0) throw new Error(`${file}: ${errors[0].message}`);
   const statements = program.body;

@@ -12,14 +12,10 @@ import { invalid, type TableNames, type Tables, tableChoiceOf } from "../query-c
 const resultBytesMin = 1024 * 1024;
 
 export type { QueryOptions } from "../query-cache/engine/query-cache.ts";
-// The bundle of release 0.7.0 exported these by accident.
-export { serverStart } from "../query-cache/objects.ts";
 export type { ColumnValue, Reads } from "../query-cache/reads.ts";
-export { digest, textArray } from "../query-cache/sql.ts";
 export type { TableNames, Tables } from "../query-cache/tables.ts";
 export type { QueryCacheStatus, StatementStatus, TableStatus } from "../telemetry/metrics/query-metrics.ts";
 export type { QueryCache };
-export { invalid };
 
 export interface QueryCacheOptions<T extends Tables | TableNames | "auto" = Tables> {
   /** The URL of the primary, or of a pooler in front of it. Undefined is an error. */

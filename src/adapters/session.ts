@@ -14,6 +14,7 @@ import { dateOf, microtask } from "../base/runtime.ts";
 import { described, requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
 import { type Duration, requireDuration } from "../library/options/durations.ts";
+import { sessionBackendMethod } from "../library/session-backend.ts";
 import type { SessionData } from "./session/data.ts";
 import { replacedIdOf } from "./session/fastify.ts";
 import { type ExpressSession, HeldResponses } from "./session/held-responses.ts";
@@ -56,7 +57,7 @@ export class RingcacheSessionStore extends EventEmitter {
   /** The application closes the cache. Throws OPTION_INVALID. */
   constructor(cache: Cache<never> | Cache, options: SessionStoreOptions = {}) {
     super();
-    if (typeof cache?.namespace !== "function") {
+    if (!(sessionBackendMethod in Object(cache))) {
       throw new RingcacheError(
         "OPTION_INVALID",
         `RingcacheSessionStore takes a cache, not ${described(cache)}`,

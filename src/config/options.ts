@@ -23,8 +23,8 @@ export function requireOptions(
 }
 
 /**
- * The lenient counterpart of {@link requireOptions}, for methods that must still accept the arguments that
- * they accepted in 0.1.0. Returns the `known` options as a plain object, inherited ones and getters included,
+ * The lenient counterpart of {@link requireOptions}, for the functions under "Lenient arguments" in
+ * `docs/reference/library.md`. Returns the `known` options as a plain object, inherited ones and getters included,
  * and warns of unknown names.
  */
 export function pickOptions<T extends object>(options: T, known: readonly string[], whose: string): T {

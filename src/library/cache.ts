@@ -42,13 +42,13 @@ import {
   type QueryBackend,
   QueryResults,
   queryBackendMethod,
-  requireSignals,
+  requireCurrentCaller,
   scopeIdOf,
   signalKeyOf,
 } from "./query-backend.ts";
 import type { Host } from "./requests/host.ts";
 import { deleteMany, getMany, setMany } from "./requests/many.ts";
-import { exists, read, readRecord } from "./requests/reading.ts";
+import { exists, read } from "./requests/reading.ts";
 import { Scope, type ScopeOptions } from "./requests/scope.ts";
 import { SessionBackend, sessionBackendMethod } from "./session-backend.ts";
 import { Updates } from "./updates/updates.ts";
@@ -67,12 +67,6 @@ export class Cache<V = unknown> implements AsyncDisposable {
   #updates: Pick<Updates<V>, "update"> | undefined;
 
   static {
-    // The session store of 0.6.0 calls this method in an application that has both releases installed.
-    Object.defineProperty(Cache.prototype, Symbol.for("ringcache.readRecord"), {
-      value(this: Cache, key: string): unknown {
-        return readRecord(this.#scope, key);
-      },
-    });
     Object.defineProperty(Cache.prototype, sessionBackendMethod, {
       value(this: Cache): SessionBackend {
         return new SessionBackend(this.#scope);
@@ -90,7 +84,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
     });
     Object.defineProperty(Cache.prototype, queryBackendMethod, {
       value(this: Cache, level?: number): QueryBackend<Cache> {
-        requireSignals(level);
+        requireCurrentCaller(level);
         const { host } = this.#scope;
         const cursors = new Cache(host, cursorScope());
         return {

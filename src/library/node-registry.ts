@@ -7,7 +7,6 @@ import { RingcacheError } from "../base/errors.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { Embedded, storeOf } from "../ring/member-options.ts";
 import type { Cache } from "./cache.ts";
-import { builtInNameOf } from "./encoding/serializers.ts";
 import { testDefaults } from "./lifecycle/test-runners.ts";
 import {
   checkedConfigOf,
@@ -36,13 +35,10 @@ export function openShared<V>(
   keepsIdentity = false,
 ): { cache: Cache<V>; node: SharedNode } {
   const options = nodeOptionsOf(given);
-  // The node may belong to another copy of this package, which recognizes only its own serializers.
-  const serializer = builtInNameOf(given.serializer);
   return openRegistered(
     options,
-    // The nodes of releases before 0.8.0 lack `suits`.
-    (node) => (!keepsIdentity || node.hasIdentityOf(options)) && node.suits?.(options) !== false,
-    (node) => node.open(options, serializer === undefined ? given : { ...given, serializer }),
+    (node) => (!keepsIdentity || node.hasIdentityOf(options)) && node.suits(options),
+    (node) => node.open(options, given),
   );
 }
 
@@ -54,7 +50,7 @@ export function openProvisional(
   const options = nodeOptionsOf(given);
   return openRegistered(
     options,
-    (node) => "suits" in node,
+    () => true,
     (node) => node.open(undefined, {}),
     setupOf(options),
   );
@@ -88,9 +84,10 @@ function openRegistered<V>(
   holder[registryName] ??= new Set();
   const registry = holder[registryName];
   const key = registryKeyOf(options);
-  const found = [...registry].find(
-    (other) => !other.node.isClosing && other.key.every((part, i) => part === key[i]) && mayReuse(other.node),
-  );
+  const found = [...registry]
+    // A node without `hasStarted` is from a release before 0.9.0, which can't share a cluster with this one.
+    .filter(({ node }) => "hasStarted" in node && !node.isClosing)
+    .find((other) => other.key.every((part, i) => part === key[i]) && mayReuse(other.node));
   const node = found?.node ?? new SharedNode(options, key, provisional);
   const cache = open(node);
   if (found === undefined) {

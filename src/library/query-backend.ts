@@ -20,16 +20,19 @@ export interface QueryBackend<Cursors> {
   readonly host: Host;
   /** The cache for change-log cursors, configured by {@link cursorScope}. */
   readonly cursors: Cursors;
-  /** See {@link scopeIdOf}. Absent if the cache belongs to a copy of this package before 0.8.0. */
-  readonly scopeId?: string;
+  /** See {@link scopeIdOf}. */
+  readonly scopeId: string;
   resultsOf(sourceId: string): QueryResults;
-  /** See {@link signalKeyOf}. Absent like `scopeId`. */
-  signalKeyOf?(name: string, endsWithResults: boolean): Pick<SignalKey, keyof SignalKey>;
+  /** See {@link signalKeyOf}. */
+  signalKeyOf(name: string, endsWithResults: boolean): SignalKey;
 }
 
-/** An earlier copy of `ringcache/postgres` passes no feature level. It would neither send signals nor keep the cluster from relying on them. */
-export function requireSignals(level: number | undefined): void {
-  if (level === undefined)
+/** That of release 0.9.0. */
+const callerLevelMin = 9;
+
+/** `level` is the feature level of the calling copy of `ringcache/postgres`. An older one would miss invalidations. */
+export function requireCurrentCaller(level = 0): void {
+  if (level < callerLevelMin)
     throw new RingcacheError(
       "OPTION_INVALID",
       "ringcache/postgres is from an earlier release than this cache: see `npm ls ringcache`",
@@ -89,8 +92,8 @@ export class QueryResults {
     return enclosingFactories().at(-1)?.startedAtMs;
   }
 
-  /** The contexts of the factories that enclose the current call. Absent in a copy of this package before 0.8.0. */
-  enclosingLoads?(): readonly object[] {
+  /** The contexts of the factories that enclose the current call. */
+  enclosingLoads(): readonly object[] {
     return enclosingFactories().map(({ call }) => call);
   }
 

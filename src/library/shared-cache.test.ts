@@ -38,7 +38,6 @@ describe("options", () => {
     [{ coordination: undefined }, "is undefined: its environment variable"],
     [{ coordination: "" }, "is empty: its environment variable"],
     ["postgres://user:secret@db/app", /takes an object such as .*, not a string$/],
-    [{ nats: "nats://127.0.0.1:1" }, "pass the nats:// URL as coordination"],
     [{ coordination: "./unused", onOwn() {} }, "use createCache for hooks"],
     [{ coordination: "./unused", join: "background" }, "remove join"],
     [{ coordination: "./unused", maxMemory: "lots" }, "maxMemory must be"],

@@ -1,7 +1,7 @@
 /** The entry point for applications: a cache whose node has its own thread and stops with the process. */
 import { RingcacheError } from "../base/errors.ts";
 import { canHoldOptions, notOptions } from "../config/options.ts";
-import { type Embedded, memberOptionsOf } from "../ring/member-options.ts";
+import { type Embedded, memberOptionsOf, refuseRemovedOptions } from "../ring/member-options.ts";
 import type { Cache } from "./cache.ts";
 import type { NamespaceOptions } from "./namespaces.ts";
 import {
@@ -13,17 +13,15 @@ import {
 import { openShared } from "./node-registry.ts";
 import { type ValueOptions, valueOptionNames } from "./value-options.ts";
 
-/** Legacy option names, which `createCache` accepts and `sharedCache` doesn't. */
-const aliases = ["nats", "maxMemoryBytes", "advertiseRedis"] as const;
 const hooks = ["onOwn", "onRelease"] as const;
-const excluded: readonly string[] = [...aliases, ...hooks, "whenHookFails"];
+const excluded: readonly string[] = [...hooks, "whenHookFails"];
 export const sharedCacheOptionNames: readonly string[] = [
   ...sharedNodeOptionNames,
   ...valueOptionNames,
 ].filter((name) => !excluded.includes(name));
 
 export interface SharedCacheOptions<V>
-  extends Omit<SharedNodeOptions, (typeof aliases | typeof hooks)[number] | "whenHookFails">,
+  extends Omit<SharedNodeOptions, (typeof hooks)[number] | "whenHookFails">,
     ValueOptions<V> {
   /**
    * Where the processes find each other: a `postgres://` URL, a `nats://` URL, or a folder such as `"./.ringcache"` for
@@ -44,7 +42,7 @@ export interface SharedCacheOptions<V>
 }
 
 export interface SharedCache<V = unknown> extends Cache<V> {
-  /** @deprecated The node runs on another thread. Use `status()` and `metrics()`. */
+  /** Unavailable, because the node runs on another thread. Use `status()` and `metrics()`. */
   readonly node: never;
   namespace<W = V>(name: string, options?: NamespaceOptions<W>): SharedCache<W>;
 }
@@ -74,8 +72,7 @@ function checkEssentials(options: NodeOptions): void {
   if (typeof options === "string") refuse(`sharedCache takes an object such as ${example}, not a string`);
   if (!canHoldOptions(options)) refuse(notOptions(options, "sharedCache", example));
   const { coordination } = options;
-  if (options.nats !== undefined)
-    refuse("sharedCache has no option nats: pass the nats:// URL as coordination");
+  refuseRemovedOptions(options, "sharedCache");
   if (!("coordination" in options))
     refuse(`sharedCache needs coordination: a postgres:// URL, a nats:// URL or a folder, as in ${example}`);
   if (coordination === undefined || coordination === null || coordination === "") {

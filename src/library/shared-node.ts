@@ -165,9 +165,9 @@ export class SharedNode {
 
   #changesOf(options: SharedNodeOptions): string {
     const first = this.#options;
-    // A hot reload creates a new logger. The store is the same, although an adapter may name it as `nats`.
+    // A hot reload creates a new logger. The store is the same, although its address may be spelled differently.
     const names = Object.keys({ ...first, ...options }).filter(
-      (name) => !["log", "coordination", "nats"].includes(name),
+      (name) => !["log", "coordination"].includes(name),
     ) as (keyof SharedNodeOptions)[];
     return names.filter((name) => !isDeepStrictEqual(first[name], options[name])).join(", ");
   }

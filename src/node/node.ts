@@ -3,7 +3,6 @@ import { RingcacheError } from "../base/errors.ts";
 import { InFlight } from "../base/in-flight.ts";
 import { keptAlive, type Runtime, settledWithin, type Timer } from "../base/runtime.ts";
 import { defaultSlowLogThresholdMs, type NodeConfig } from "../config/config.ts";
-import { Feature, supports } from "../config/features.ts";
 import type { AtomicBatch, Request } from "../engine/keyspace/operation.ts";
 import { kindOf } from "../engine/operations/execute.ts";
 import { isWindowUpdate } from "../engine/operations/windows.ts";
@@ -80,10 +79,7 @@ export class CacheNode implements CacheService {
   #closed = false;
   #review: Timer;
 
-  /**
-   * Joins the ring and resolves when this node is a member. Throws the same errors as {@link Ring.join}.
-   * @superseded Use `sharedCache`.
-   */
+  /** Joins the ring and resolves when this node is a member. Throws the same errors as {@link Ring.join}. */
   static async start(options: CacheNodeOptions): Promise<CacheNode> {
     return new CacheNode(options, await keptAlive(options.runtime, assemble(options)));
   }
@@ -131,7 +127,6 @@ export class CacheNode implements CacheService {
     this.#review = this.#scheduleReview();
   }
 
-  /** @superseded Use `ring.nodeId`. */
   get nodeId(): string {
     return this.ring.nodeId;
   }
@@ -226,7 +221,7 @@ export class CacheNode implements CacheService {
     return new Batch(this.#parts.router, via);
   }
 
-  /** Watches key changes in the whole cluster. Throws UPGRADE_INCOMPLETE. @superseded Use `cache.watch()`. */
+  /** Watches key changes in the whole cluster. Throws UPGRADE_INCOMPLETE. */
   watchKeys(filter: Filter): Watcher {
     return this.#parts.watches.open(filter);
   }
@@ -249,7 +244,6 @@ export class CacheNode implements CacheService {
     this.#parts.host.serveScripts(setup(this.ring));
   }
 
-  /** @superseded Use `ring.nodeFor(key)`. */
   owner(key: Buffer): OwnerReport {
     const partition = this.ring.partitionFor(key);
     const owner = this.ring.nodeForPartition(partition);
@@ -278,7 +272,6 @@ export class CacheNode implements CacheService {
     return storageStateOf(this.#parts, this.#config.eviction);
   }
 
-  /** @superseded Use `cache.status()`. */
   status(): StatusReport {
     const { map, coordinator, clients } = this.ring;
     const { about, backups } = this.ring.inside();
@@ -340,13 +333,11 @@ export class CacheNode implements CacheService {
   /**
    * This node's state and its counters since startup. {@link ratesBetween} derives rates from two snapshots.
    * Visits every partition, which takes about 50 µs with 64 partitions and 0.3 ms with 1,024.
-   * @internal Use `cache.metrics()`.
    */
   snapshot(): NodeSnapshot {
     return snapshotOf(this, this.#parts, this.#runtime);
   }
 
-  /** @superseded Use `cache.metrics()`. */
   async metrics(): Promise<string> {
     return expositionOf(this.snapshot());
   }
@@ -382,13 +373,12 @@ export class CacheNode implements CacheService {
 
   /** Called by the library on a shutdown signal. Hands over what other nodes can take; with a disk, only if it `evacuates`. */
   standBy(evacuates = false): Promise<void> {
-    if (!supports(this.ring.featureLevel, Feature.standby)) return evacuates ? this.evacuate() : this.drain();
     return this.ring.standBy(evacuates || this.#parts.persistence?.isOn !== true);
   }
 
   /**
    * Finishes the operations in flight, drains, leaves the ring and calls {@link close}. No acknowledged write
-   * is lost. @superseded Use `cache.close()`.
+   * is lost.
    */
   async leave(): Promise<void> {
     if (this.#closed) return;
@@ -411,10 +401,7 @@ export class CacheNode implements CacheService {
     this.ring.requireSaved();
   }
 
-  /**
-   * Stops immediately. The other nodes see this as a crash, and data that only this node held is lost.
-   * @superseded Simulates a crash. Use `cache.close()`, which hands the entries over.
-   */
+  /** Stops immediately. The other nodes see this as a crash, and data that only this node held is lost. */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;

@@ -32,7 +32,7 @@ export class FactoryReads {
   }
 
   /** The records of those `loads` that are factories of this query cache. */
-  of(loads: readonly object[] = []): Seen[] {
+  of(loads: readonly object[]): Seen[] {
     return loads.flatMap((load) => this.running.get(load) ?? []);
   }
 

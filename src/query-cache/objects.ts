@@ -21,7 +21,7 @@ export function isCurrentSql(source: string): string {
 export const missesMerges: string = `(strpos(prosrc, 'PG_CONTEXT') = 0 AND current_setting('server_version_num')::int >= 150000
   AND tgrelid IN (SELECT partrelid FROM pg_partitioned_table))`;
 
-/** An expression for the server's start time, in microseconds. @internal */
+/** An expression for the server's start time, in microseconds. */
 export const serverStart = "floor(date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint";
 
 /** Quoted names and SQL fragments. The URL parser admits no schema name that needs escaping. */

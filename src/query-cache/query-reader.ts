@@ -70,7 +70,7 @@ export class QueryReader {
     let enclosing: Seen[] | undefined;
     if (this.factories.running.size > 0) {
       const results = this.#resultsOf(this.#freshness.state, query);
-      enclosing = this.factories.of(results.enclosingLoads?.());
+      enclosing = this.factories.of(results.enclosingLoads());
       // Invalidations reach keys at different times. An outer result that is being reloaded must not copy an inner one that is still outdated.
       neededMs = Math.max(neededMs, results.enclosingLoadAtMs ?? neededMs);
     }

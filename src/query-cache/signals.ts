@@ -2,9 +2,9 @@
 
 import { NextRun } from "../base/next-run.ts";
 import type { QueryBackend } from "../library/query-backend.ts";
+import type { SignalKey } from "../library/requests/signal-key.ts";
 import type { ChangeLog, LogReading } from "./change-log.ts";
 import { shortHash } from "./column-values.ts";
-import { absentSignalKey } from "./legacy.ts";
 
 /**
  * Each has its own key, because the next write would otherwise hide a signal that asks for more.
@@ -15,8 +15,6 @@ import { absentSignalKey } from "./legacy.ts";
  * - `clear`: never sent. Whatever clears the namespace `queries` removes it.
  */
 export type Signal = "rows" | "catalog" | "sync" | "clear";
-
-export type SignalKey = ReturnType<NonNullable<QueryBackend<unknown>["signalKeyOf"]>>;
 
 export class Signals {
   /** The name of the database, once it is known. */
@@ -79,7 +77,7 @@ export class Signals {
   #follow(database: string): void {
     const hashTag = `{${shortHash(`${this.#schema}.${database}`)}}`;
     const keyOf = (signal: Signal): SignalKey =>
-      this.#backend.signalKeyOf?.(hashTag + signal, signal === "clear") ?? absentSignalKey;
+      this.#backend.signalKeyOf(hashTag + signal, signal === "clear");
     this.database = database;
     this.#keys = {
       rows: keyOf("rows"),

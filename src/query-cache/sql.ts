@@ -10,12 +10,11 @@ export function literal(text: string): string {
   return escaped.includes("\\") ? `E'${escaped}'` : `'${escaped}'`;
 }
 
-/** @internal */
 export function textArray(texts: Iterable<string>): string {
   return `ARRAY[${Array.from(texts, literal).join(", ")}]::text[]`;
 }
 
-/** An SQL expression for a short hash of the expression `text`. Servers in FIPS mode have no `md5`. @internal */
+/** An SQL expression for a short hash of the expression `text`. Servers in FIPS mode have no `md5`. */
 export function digest(text: string): string {
   return `left(encode(sha256(convert_to(${text}, getdatabaseencoding())), 'hex'), 16)`;
 }

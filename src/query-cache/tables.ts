@@ -131,7 +131,6 @@ export function isRecord(value: unknown): value is Readonly<Record<string, unkno
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-/** @internal */
 export function invalid(message: string): never {
   throw new RingcacheError("OPTION_INVALID", message);
 }

@@ -72,7 +72,8 @@ export function settingsOf(given: Environment): Settings {
     ...Object.fromEntries(
       Object.entries(plainOptions).map(([option, variable]) => [option, read<unknown>(variable)]),
     ),
-    ...(nats ? { nats } : { coordination: coordination ?? url }),
+    // RINGCACHE_NATS may omit the scheme.
+    coordination: nats ? nats.replace(/^(?!(nats|tls):\/\/)/, "nats://") : (coordination ?? url),
     ...(Object.keys(natsFiles).length > 0 && { natsFiles }),
     ...(read(variables.peerTls) === "certificate" && {
       tlsFiles: { cert: read(variables.tlsCert), key: read(variables.tlsKey), ca: read(variables.tlsCa) },

@@ -39,7 +39,7 @@ import { type HookSettings, hookFailurePolicies } from "./ownership/hook-types.t
  * it.
  */
 export class Embedded {
-  /** The in-memory coordination store. @internal Use the instance itself as `coordination`. */
+  /** The in-memory coordination store. @internal */
   readonly store: MemoryStore = new MemoryStore(systemRuntime);
 }
 brand(Embedded, "Embedded");
@@ -54,11 +54,6 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
    * machine, a `postgres://` URL, a `nats://` URL, or an embedded cluster. Default: nats://localhost:4222.
    */
   readonly coordination?: string | Embedded | undefined;
-  /**
-   * In place of `coordination`: a NATS URL, several separated by commas, or an embedded cluster. Default
-   * nats://localhost:4222. @superseded Use `coordination`.
-   */
-  readonly nats?: string | Embedded;
   /** The paths `{ creds, nkey, ca, cert, key }` for NATS, read for each connection. They add to any credentials in the URL. */
   readonly natsFiles?: NatsFiles;
   /** The JetStream domain, if JetStream is behind a leaf node. */
@@ -78,12 +73,6 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
   readonly secretFile?: string;
   /** A pino-compatible logger, whose exceptions become warnings. Default: only lasting faults are reported, as process warnings. */
   readonly log?: Log;
-  /** @deprecated Use `advertiseRedisCluster`. */
-  readonly advertiseRedis?: string;
-  /** @deprecated Use `maxMemory`. 0: half of the machine's memory. `joinRing` ignores it. */
-  readonly maxMemoryBytes?: number;
-  /** The eviction policy of a cache. `joinRing` ignores it. */
-  readonly eviction?: NodeConfig["eviction"];
 }
 
 /** Settings that apply only to a node that stores entries. */
@@ -107,7 +96,6 @@ const configNames = (Object.keys(defaultNodeConfig) as (keyof NodeConfig)[]).fil
 export const memberOptionNames: readonly string[] = [
   ...configNames,
   "coordination",
-  "nats",
   "natsFiles",
   "natsDomain",
   "natsInboxPrefix",
@@ -119,12 +107,22 @@ export const memberOptionNames: readonly string[] = [
   "onOwn",
   "onRelease",
   "whenHookFails",
-  "advertiseRedis",
-  "maxMemoryBytes",
-  "eviction",
 ];
 
-/** Normalizes a cache's or ring's options from any form that 0.1.0 accepted. Throws OPTION_INVALID for a non-object. */
+const replacements = {
+  nats: "coordination, which takes a nats:// URL or an Embedded",
+  maxMemoryBytes: "a cache's maxMemory",
+  advertiseRedis: "advertiseRedisCluster",
+};
+
+/** Throws OPTION_INVALID. Unknown options only cause a warning, but ignoring one of these could select another cluster. */
+export function refuseRemovedOptions(options: object, whose: string): void {
+  for (const [name, replacement] of Object.entries(replacements)) {
+    if (name in options) refuse(`the option ${name} of ${whose} was removed: use ${replacement}`);
+  }
+}
+
+/** Normalizes a cache's or ring's options from their lenient forms. Throws OPTION_INVALID. */
 export function memberOptionsOf<T extends MemberOptions>(
   given: T | null,
   known: readonly string[],
@@ -133,12 +131,10 @@ export function memberOptionsOf<T extends MemberOptions>(
   if (given !== null && !canHoldOptions(given)) {
     throw new RingcacheError("OPTION_INVALID", notOptions(given, whose, '{ node: "web-1" }'));
   }
+  refuseRemovedOptions(given ?? {}, whose);
   const options: Record<string, unknown> = { ...pickOptions<object>(given ?? {}, known, whose) };
-  // A falsy hook counts as absent, which allows `onOwn: isEnabled && load`.
-  for (const hook of ["onOwn", "onRelease"]) options[hook] ||= undefined;
-  for (const name of ["platform", "zone"]) {
-    if (typeof options[name] === "number") options[name] = String(options[name]);
-  }
+  // A null hook causes no warning.
+  for (const hook of ["onOwn", "onRelease"]) options[hook] ??= undefined;
   for (const name of known) {
     if (options[name] !== null) continue;
     warnOnce(`${whose}.${name}`, () => `the option ${name} of ${whose} is null; its default is used`);
@@ -151,7 +147,6 @@ export function memberOptionsOf<T extends MemberOptions>(
   })) {
     options[name] = parseChoice(options[name], choices) ?? options[name];
   }
-  options.advertiseRedisCluster ??= options.advertiseRedis;
   // Make a folder's path absolute, because a start may be retried after the working directory has changed.
   const store = storeOf(options);
   if ("path" in store) options.coordination = pathToFileURL(store.path).href;
@@ -184,14 +179,7 @@ export function configOf(options: MemberOptions, storage: Partial<StorageConfig>
 }
 
 /** The coordination store that the options select. Throws OPTION_INVALID. */
-export function storeOf({ coordination, nats }: MemberOptions): StoreAddress | Embedded {
-  if (coordination === undefined) {
-    if (nats instanceof Embedded) return nats;
-    if (nats === undefined || typeof nats === "string")
-      return { kind: "nats", url: nats ?? "nats://localhost:4222" };
-    return refuse(`nats must be a URL or an Embedded, not ${described(nats)}`);
-  }
-  if (nats !== undefined) refuse("coordination and nats are both set: remove one of them");
+export function storeOf({ coordination = "nats://localhost:4222" }: MemberOptions): StoreAddress | Embedded {
   if (coordination instanceof Embedded) return coordination;
   const given: unknown = coordination;
   if (typeof given === "string" || given instanceof URL)

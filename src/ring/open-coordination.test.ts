@@ -18,7 +18,6 @@ test.each([
 );
 
 test.each([
-  [{ coordination: "./a", nats: "nats://localhost" }, "both set"],
   [{ coordination: "" }, "it is empty"],
   [{ coordination: new URL("mysql://root:hunter2@localhost") }, "mysql:// is not supported"],
   [{ coordination: { password: "hunter2" } }, "not a value of type object"],

@@ -10,7 +10,7 @@ import { coordinatorKey } from "./coordinator/leader-election.ts";
 import { pingIntervalMs } from "./health/peer-heartbeats.ts";
 import { newIncarnation } from "./membership/incarnation.ts";
 import { isRenewalOf } from "./membership/member-record.ts";
-import { type Member, redisAddressOf } from "./partition-map/partition-map.ts";
+import type { Member } from "./partition-map/partition-map.ts";
 import { agreeOnSettings, readSettings, type Settings } from "./partition-map/settings.ts";
 import type { RingOptions } from "./ring-options.ts";
 import { orderedKinds, transientKinds } from "./rpc/peer-kinds.ts";
@@ -83,7 +83,7 @@ export async function openResources(
       host: isClient ? "" : config.advertiseHost,
       port,
       http: config.advertiseHttp,
-      ...redisAddressOf({ redisCluster: config.advertiseRedisCluster }),
+      ...(config.advertiseRedisCluster && { redisCluster: config.advertiseRedisCluster }),
       zone: config.zone,
       leaving: false,
       dead: "",

@@ -20,7 +20,7 @@ export class RingEmitter extends EventEmitter<RingEvents> {
     this.#log = log;
   }
 
-  /** Emits the events that follow from a new map, and the `"table"` event last. */
+  /** Emits the events that follow from a new map, and the `"table"` event last. @internal */
   protected notifyMap(map: PartitionMap, previous: PartitionMap, nodeId: string): void {
     const { joined, left } = memberChanges(map, previous);
     const members = livingMembers(map).length;
@@ -48,6 +48,7 @@ export class RingEmitter extends EventEmitter<RingEvents> {
     if (this.listenerCount("table") > 0) this.notify("table", releasedMapOf(map), releasedMapOf(previous));
   }
 
+  /** @internal */
   protected notify<E extends keyof RingEvents>(event: E, ...args: RingEvents[E]): void {
     // Call the listeners one by one, because `emit` would skip the rest after one throws.
     for (const listener of this.rawListeners(event)) {

@@ -48,7 +48,7 @@ export interface RingOptions<R = never> extends HookSettings<{ readonly ring: R 
 export interface RingEvents {
   /** This node has received a newer partition map. */
   table: [table: Table, previous: Table];
-  /** The same event for internal listeners, which are called first. @superseded Use `table`. */
+  /** The same event for internal listeners, which are called first. @internal */
   map: [map: PartitionMap, previous: PartitionMap];
   joined: [member: Member];
   left: [member: Member];
@@ -58,10 +58,10 @@ export interface RingEvents {
   lost: [partitions: number[]];
   /**
    * For internal listeners: readiness isn't worth waiting for, because all holders have vanished or this node has
-   * yielded. @internal Use `lost` or `fenced`.
+   * yielded. @internal
    */
   unavailable: [];
-  /** For internal listeners: `stranded` has changed. @internal Use `table` or `clients`. */
+  /** For internal listeners: `stranded` has changed. @internal */
   stranded: [];
   /** The set of partitions that this node serves has changed. */
   owned: [];

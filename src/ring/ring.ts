@@ -101,7 +101,7 @@ export class Ring extends RingEmitter {
   /**
    * Joins the cluster, and resolves when the map includes this node. Throws NODE_ID_IN_USE,
    * PARTITIONS_MISMATCH, PORT_UNUSABLE, COORDINATION_REFUSED, RELEASE_REFUSED, JOIN_REFUSED, and
-   * DEADLINE_EXCEEDED with the coordination store's last error. @superseded Use `joinRing`.
+   * DEADLINE_EXCEEDED with the coordination store's last error.
    */
   static async join(options: RingOptions<Ring>): Promise<Ring> {
     const { ring, start } = await Ring.open(options, options.host === undefined ? "ring" : "cache");
@@ -365,10 +365,7 @@ export class Ring extends RingEmitter {
     return this.peers.self.incarnation;
   }
 
-  /**
-   * The latest partition map that this node knows. For internal use; applications use the public getter
-   * below, which converts it with {@link releasedMapOf}. @superseded Use `table`.
-   */
+  /** The latest partition map that this node knows. Applications use {@link table}. */
   get map(): PartitionMap {
     return this.#mapStore.map;
   }
@@ -661,7 +658,7 @@ export class Ring extends RingEmitter {
 
   /**
    * Puts this node on standby after a shutdown signal; see `partition-map/standby.ts`. With `handsOver`, resolves like
-   * {@link drain}. Otherwise the node keeps its partitions. Needs `Feature.standby`.
+   * {@link drain}. Otherwise the node keeps its partitions.
    */
   standBy(handsOver: boolean): Promise<void> {
     return keptAlive(this.#runtime, this.#departure.standBy(handsOver));

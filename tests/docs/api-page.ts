@@ -1,7 +1,7 @@
 /** Generates `docs/reference/api.md` from the library's built type declarations and their doc comments. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { withDeprecations } from "../../scripts/bundle/public-api.mjs";
+import { withoutInternals } from "../../scripts/bundle/public-api.mjs";
 import { bounds } from "../../src/config/bounds.ts";
 import { defaultNodeConfig, evictionPolicies } from "../../src/config/config.ts";
 import { optionGroups } from "./option-groups.ts";
@@ -49,15 +49,10 @@ interface Member {
   readonly example: string;
 }
 
-/** The text of a comment's `@deprecated` tag. */
-function adviceOf(text: string): string | undefined {
-  return text.split("@deprecated ")[1];
-}
-
 function* membersOf(body: string): Generator<Member> {
   const pattern = new RegExp(String.raw`^ {4}${comment}(\S.*(?:\n {5,}.*|\n {4}\}.*)*)`, "gm");
   for (const [, commented, declaration] of body.matchAll(pattern)) {
-    if (/^(#|(private )?constructor\b)/.test(declaration!)) continue;
+    if (/^(#|(private |protected )?constructor\b)/.test(declaration!)) continue;
     const name = /^(?:(?:readonly|static|get) )*([\w.[\]]*)/.exec(declaration!)![1]!;
     yield { name, declaration: onOneLine(declaration!), ...partsOf(commented) };
   }
@@ -65,19 +60,6 @@ function* membersOf(body: string): Generator<Member> {
 
 function itemOf({ declaration, text }: Pick<Member, "declaration" | "text">): string {
   return `- ${code(declaration.replace(/(?<=^|[{;] )readonly /g, ""))}${text === "" ? "" : `: ${text}`}`;
-}
-
-/** Lists the public members. Deprecated ones follow by name, and internal ones are omitted. */
-function memberLines(members: readonly Member[]): string[] {
-  const items = members.filter(({ text }) => adviceOf(text) === undefined).map(itemOf);
-  const rows = members.flatMap(({ name, text }) => {
-    const advice = adviceOf(text);
-    return advice === undefined || advice.startsWith("Internal.") ? [] : [`| \`${name}\` | ${advice} |`];
-  });
-  return [
-    ...(items.length === 0 ? [] : [...items, ""]),
-    ...(rows.length === 0 ? [] : ["| Deprecated | Advice |", "|---|---|", ...rows, ""]),
-  ];
 }
 
 /** Replaces declarations that are too long to show, or that only refer to a constant which isn't exported. */
@@ -97,8 +79,7 @@ const details: Readonly<Record<string, string>> = {
 - \`near\` is off by default, and there is no Redis server for \`redisUrl()\`.
 - \`coordination\` defaults to \`"nats://localhost:4222"\`.
 - An unnamed member, also of \`joinRing\`, takes the ID \`node-1\` if that is free and the cluster has no \`ringcache start\` servers.
-- It opens only \`data.dir\` itself, not the subfolders of a [pool](data-folders.md#a-pool-of-workers).
-- It still accepts \`nats\`, \`maxMemoryBytes\` and \`advertiseRedis\`, the deprecated names of \`coordination\`, \`maxMemory\` and \`advertiseRedisCluster\`.`,
+- It opens only \`data.dir\` itself, not the subfolders of a [pool](data-folders.md#a-pool-of-workers).`,
 };
 
 export function declarationOf(name: string, source: string): Member & { readonly members: Member[] } {
@@ -121,8 +102,6 @@ export function declarationOf(name: string, source: string): Member & { readonly
 type Declaration = ReturnType<typeof declarationOf>;
 
 export function chapterOf({ name, declaration, text, example, members }: Declaration): string[] {
-  const advice = adviceOf(text);
-  if (advice !== undefined) return [`## ${name}`, "", `**Deprecated.** ${advice}`, ""];
   return [
     `## ${name}`,
     "",
@@ -131,7 +110,7 @@ export function chapterOf({ name, declaration, text, example, members }: Declara
     ...[text, exampleBlock(example), details[name]].flatMap((paragraph) =>
       paragraph ? [paragraph, ""] : [],
     ),
-    ...memberLines(members),
+    ...(members.length === 0 ? [] : [...members.map(itemOf), ""]),
   ];
 }
 
@@ -178,8 +157,7 @@ function optionsChapter(members: readonly Member[]): string[] {
 /** The chapter of an interface whose options `SharedCacheOptions` has too. It describes only those that differ there. */
 function partialOptionsChapter(options: Declaration, shared: readonly Member[]): string[] {
   const same = options.members.filter(
-    ({ name, text }) =>
-      adviceOf(text) === undefined && shared.find((one) => one.name === name)?.text === text,
+    ({ name, text }) => shared.find((one) => one.name === name)?.text === text,
   );
   return [
     ...chapterOf({ ...options, members: options.members.filter((member) => !same.includes(member)) }),
@@ -254,7 +232,7 @@ const leading = [
 /** `root` is the project folder, which must be built. */
 export function apiPage(root: string): string {
   const read = (module: string): string =>
-    withDeprecations(module, readFileSync(join(root, "build", `${module}.d.ts`), "utf8"));
+    withoutInternals(readFileSync(join(root, "build", `${module}.d.ts`), "utf8"));
   const exported = [...read("index").matchAll(/^export (?:type )?\{([^}]*)\} from "\.\/([^"]+)"/gm)];
   const declarations = exported.flatMap(([, names, path]) => {
     const source = read(path!.replace(/\.(ts|js)$/, ""));
@@ -264,8 +242,8 @@ export function apiPage(root: string): string {
       .filter((name) => name !== "")
       .map((name) => declarationOf(name, source));
   });
-  const rank = ({ name, text }: Member): number =>
-    leading.includes(name) ? leading.indexOf(name) : leading.length + (adviceOf(text) ? 1 : 0);
+  const rank = ({ name }: Member): number =>
+    leading.includes(name) ? leading.indexOf(name) : leading.length;
   const options = Object.entries(optionSources).flatMap(
     ([name, module]) => declarationOf(name, read(module)).members,
   );
@@ -284,7 +262,7 @@ export function apiPage(root: string): string {
     "alphabetical order. [Library behaviour](library.md) has the exact rules.",
     "The other entry points are in the [adapter API](adapter-api.md) and [the ring](ring.md).",
     "",
-    "Invalid options throw OPTION_INVALID. Fields are read-only. Deprecated exports come last, and internal members are omitted. Both still work, but editors strike them through.",
+    "Invalid options throw OPTION_INVALID. Fields are read-only.",
     "",
     "<!-- Generated from the type declarations -->",
     "",

@@ -394,11 +394,8 @@ test("every public method of Cache has a section in the API reference, with an e
   }
 });
 
-test("the API reference omits internal members, and gives the replacement for deprecated names", () => {
-  const page = apiPage(root);
-  expect(page).not.toMatch(/serveScripts|tryRead|`sign\b|@deprecated/);
-  expect(page).toContain("| `close` | Simulates a crash. Use `cache.close()`");
-  expect(page).toContain("## NodeSnapshot\n\n**Deprecated.**");
+test("the API reference omits internal members", () => {
+  expect(apiPage(root)).not.toMatch(/serveScripts|tryRead|`sign\b|CacheService|@(public|internal)/);
 });
 
 test("docs/reference/api.md matches the library's type declarations", async () => {

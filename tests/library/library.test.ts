@@ -15,8 +15,7 @@ import { type NatsServer, startNatsServer } from "../support/servers/nats.ts";
 function built<T>(file: string): Promise<T> {
   return import(/* @vite-ignore */ new URL(`../../dist/${file}`, import.meta.url).href) as Promise<T>;
 }
-const { createCache, bytesSerializer, Embedded } =
-  await built<typeof import("../../src/index.ts")>("index.js");
+const { createCache, Embedded } = await built<typeof import("../../src/index.ts")>("index.js");
 const { joinRing } = await built<typeof import("../../src/ring/index.ts")>("ring/index.js");
 
 let nats: NatsServer;
@@ -96,7 +95,7 @@ describe("an embedded cluster", () => {
     const options = { coordination: nats, partitions: 16 };
     const open = (node: string): Promise<Cache> => createCache({ ...options, node });
     const [a, b, c] = (await Promise.all([open("a"), open("b"), open("c")])) as [Cache, Cache, Cache];
-    const raw = await createCache({ ...options, node: "raw", serializer: bytesSerializer });
+    const raw = await createCache<Uint8Array>({ ...options, node: "raw", serializer: "bytes" });
     const dates = await createCache<Date>({
       ...options,
       node: "dates",

@@ -479,7 +479,7 @@ describe("a script", () => {
       const other = await import("${commonJs}");
       const caches = Array.from({ length: 20 }, (_, i) => (i % 2 === 0 ? sharedCache : other.sharedCache)({ coordination }));
       await Promise.all(caches.map((cache) => cache.increment("count")));
-      const structured = other.sharedCache({ coordination, serializer: other.structuredSerializer });
+      const structured = other.sharedCache({ coordination, serializer: "structured" });
       await structured.set("map", new Map([[1, 2]]));
       const entries = [];
       for await (const [key] of structured.entries()) entries.push(key);

@@ -2,9 +2,11 @@
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { API, type Symbol as Declared, type Project, SymbolFlags } from "typescript/unstable/sync";
+import { API, type Project, SymbolFlags } from "typescript/unstable/sync";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { withDeprecations } from "../../scripts/bundle/public-api.mjs";
+import { withoutInternals } from "../../scripts/bundle/public-api.mjs";
+import { CacheNode } from "../../src/node/node.ts";
+import { Ring } from "../../src/ring/ring.ts";
 import { backedExamples, functionExamples, methodExamples } from "../docs/method-examples.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -34,11 +36,12 @@ const taughtCode = [
 ];
 
 const imports = entryPoints.map((name, i) => `import * as entry${i} from "${name}";`).join("\n");
-const discouraged = `import { type Cache, jsonSerializer, type NodeSnapshot, ratesBetween } from "ringcache";
-  export function use(cache: Cache, before: NodeSnapshot) {
-    const { node } = cache;
-    return [ratesBetween(before, node.snapshot()), jsonSerializer, node.sign(""), node.ring.inside(), node.close(),
-      node.drain(), node.ring.ownsKey(""), cache.status()];
+/** Only the last statement is valid. */
+const internal = `import { Cache, createCache, jsonSerializer, type NodeSnapshot } from "ringcache";
+  export function use({ node }: Cache) {
+    [node.snapshot, node.close, node.ring.inside, node.ring.notify, node.ring.table.writer, node.slowLog.add];
+    [new Cache(), createCache({ nats: "" }), createCache({ coordination: 4222 })];
+    return [node.drain(), node.ring.ownsKey(""), node.ring.table.rows, node.slowLog.entries()];
   }`;
 
 /** Each expression that a user may hover over, with the example that the editor must show. */
@@ -70,8 +73,8 @@ beforeAll(() => {
   const files = {
     "tsconfig.json": JSON.stringify({ compilerOptions }),
     "imports.ts": imports,
-    "discouraged.mts": discouraged,
-    "discouraged.cts": discouraged,
+    "internal.mts": internal,
+    "internal.cts": internal,
     "hovering.mts": hovering,
     "hovering.cts": hovering,
     ...Object.fromEntries(taughtCode.map((text, i) => [`taught-${i}.ts`, text])),
@@ -83,10 +86,6 @@ beforeAll(() => {
   project = api.updateSnapshot({ openProjects: [join(folder, "tsconfig.json")] }).getProjects()[0]!;
 });
 afterAll(() => api.close());
-
-function isMarked(symbol: Declared): boolean {
-  return symbol.getJsDocTags(project.checker).some(({ name }) => name === "deprecated");
-}
 
 /** An entry point's exports, with the members that this package declares for its classes and interfaces. */
 function exportsOf(entryPoint: string) {
@@ -103,48 +102,28 @@ function exportsOf(entryPoint: string) {
     ).filter(
       ({ name, declarations }) => /^[a-z]/i.test(name) && !declarations[0]?.path.includes("node_modules"),
     );
-    const namesOf = (symbols: Declared[]): string[] => symbols.map(({ name }) => name).sort();
-    return {
-      name: exported.name,
-      isMarked: isMarked(symbol),
-      unmarked: namesOf(members.filter((member) => !isMarked(member))),
-      marked: namesOf(members.filter(isMarked)),
-    };
+    return { name: exported.name, members: members.map(({ name }) => name).sort() };
   });
 }
 
-function struckThroughIn(file: string, text: string): string[] {
-  const suggestions = project.program.getSuggestionDiagnostics(join(folder, file));
-  const names = suggestions
-    .filter((one) => one.reportsDeprecated)
-    .map(({ pos, end }) => text.slice(pos, end).replace("type ", ""));
-  return [...new Set(names)].sort();
-}
-
-// Update the list with `npx vitest run public-api -u`. A released name may become deprecated, but must not disappear.
-test("every entry point has exactly the listed public and deprecated names", async () => {
+// Update the list with `npx vitest run public-api -u`. A name that the manual has taught must not disappear.
+test("every entry point has exactly the listed public names", async () => {
   const lines = entryPoints.flatMap((entryPoint) => [
     `# ${entryPoint}`,
     ...exportsOf(entryPoint)
       .sort((a, b) => a.name.localeCompare(b.name, "en"))
-      .flatMap(({ name, isMarked, unmarked, marked }) => [
-        `${name}${isMarked ? " (deprecated)" : ""}${unmarked.length > 0 ? `: ${unmarked.join(" ")}` : ""}`,
-        ...(marked.length > 0 ? [`  deprecated: ${marked.join(" ")}`] : []),
-      ]),
+      .map(({ name, members }) => (members.length > 0 ? `${name}: ${members.join(" ")}` : name)),
     "",
   ]);
   await expect(lines.join("\n")).toMatchFileSnapshot("public-api.txt");
 });
 
-test.each(["discouraged.mts", "discouraged.cts"])(
-  "deprecated names type-check, but are struck through in %s",
-  (file) => {
-    expect(project.program.getSemanticDiagnostics(join(folder, file))).toEqual([]);
-    expect(struckThroughIn(file, discouraged).join(" ")).toBe(
-      "NodeSnapshot close inside jsonSerializer ratesBetween sign snapshot",
-    );
-  },
-);
+test.each(["internal.mts", "internal.cts"])("internal names are type errors in %s", (file) => {
+  const errors = project.program.getSemanticDiagnostics(join(folder, file));
+  expect(errors.map(({ pos, end }) => internal.slice(pos, end)).join(", ")).toBe(
+    "jsonSerializer, NodeSnapshot, snapshot, close, inside, notify, writer, add, new Cache(), nats, coordination",
+  );
+});
 
 test.each(["hovering.mts", "hovering.cts"])(
   "the published types have the examples, as seen from %s",
@@ -172,62 +151,65 @@ test.each(["hovering.mts", "hovering.cts"])(
   },
 );
 
-test("tags in the source become deprecations, and an unmarked member beside a @public one is internal", () => {
-  const source = `/** A part. @internal */
-export declare class Open {
-  free(): void;
-  /** @superseded Use \`free\`. */
-  old(): void;
+test("internal members are removed, and an unmarked member beside a @public one is internal", () => {
+  const source = `export declare class Open {
+    /** @internal */
+    constructor(part: Part);
+    free(): void;
 }
-export declare class Closed {
-  /** @public */
-  bare(): void;
-  /** Kept. @public */
-  kept(): void;
-  added(): void;
+export declare class Closed implements Service {
+    /** @public */
+    bare(): void;
+    /** Kept. @public */
+    kept(): void;
+    /** Not kept. */
+    added(): void;
 }`;
-  expect(withDeprecations("parts", source)).toBe(`/** A part. @deprecated Internal. */
-export declare class Open {
-  free(): void;
-  /** @deprecated Use \`free\`. */
-  old(): void;
+  expect(withoutInternals(source)).toBe(`export declare class Open {
+    protected constructor();
+    free(): void;
 }
 export declare class Closed {
-  bare(): void;
-  /** Kept. */
-  kept(): void;
-  /** @deprecated Internal. */
-  added(): void;
+    bare(): void;
+    /** Kept. */
+    kept(): void;
 }`);
 });
 
-test("the build fails if a superseded declaration names no successor", () => {
-  expect(() => withDeprecations("parts", "/** @superseded */ declare const a: 1;")).toThrow("src/parts.ts");
-});
-
-test("no code in the manual or the examples is struck through", () => {
-  expect(taughtCode.length).toBeGreaterThan(30);
-  for (const [i, text] of taughtCode.entries()) {
-    expect(struckThroughIn(`taught-${i}.ts`, text), text).toEqual([]);
-    expect(text).not.toMatch(/[{,]\s*nats\s*[:,}]/);
-  }
-});
-
-test("the manual and the examples mention no deprecated name", () => {
+test("the manual and the examples use only public members of a node and a ring, and no removed option", () => {
   const all = entryPoints.flatMap(exportsOf);
-  const markedIn = (type: string): string => all.find(({ name }) => name === type)!.marked.join("|");
+  const internalsOf = ({ name, prototype }: { name: string; prototype: object }): string => {
+    const { members } = all.find((one) => one.name === name)!;
+    return Object.getOwnPropertyNames(prototype)
+      .filter((member) => !members.includes(member))
+      .join("|");
+  };
   const patterns = [
-    // Two names are also ordinary words.
-    ...all
-      .filter((one) => one.isMarked)
-      .map(({ name }) => (/^(Rates|invalid)$/.test(name) ? `\`${name}\`` : `\\b${name}\\b`)),
-    `\\bnode\\.(${markedIn("CacheNode")})\\b`,
-    `\\bring\\.(${markedIn("Ring")})\\b`,
-    `option \`(${markedIn("MemberOptions")})\``,
+    `\\bnode\\.(${internalsOf(CacheNode)})\\b`,
+    `\\bring\\.(${internalsOf(Ring)})\\b`,
+    "\\b(bytes|json|string|structured)Serializer\\b",
+    "[{,]\\s*nats\\s*[:,}](?!//)|option `nats`",
     // A log field has the same name, and is followed by its description.
     "\\b(maxMemoryBytes(?!`:)|advertiseRedis)\\b",
   ];
   for (const path of taught) expect(read(path).match(new RegExp(patterns.join("|"), "g")), path).toBeNull();
+});
+
+test("the code in the manual and the examples finds every member that it uses in the published types", () => {
+  expect(taughtCode.length).toBeGreaterThan(30);
+  const missingExport = [2305, 2724];
+  const missingMember = [2339, 2551];
+  for (const [i, text] of taughtCode.entries()) {
+    const errors = project.program
+      .getSemanticDiagnostics(join(folder, `taught-${i}.ts`))
+      .filter((error) =>
+        missingExport.includes(error.code)
+          ? error.text.includes('"ringcache')
+          : missingMember.includes(error.code) &&
+            /type '(\w*Cache|Ring|Table|Member|SlowLog|Embedded)/.test(error.text),
+      );
+    expect(errors, text).toEqual([]);
+  }
 });
 
 test("one paragraph of the manual mentions createCache, and no example does", () => {

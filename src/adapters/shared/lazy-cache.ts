@@ -4,7 +4,7 @@ import { type CreateCacheOptions, createCacheOptionNames } from "../../library/c
 import { onFirstServer } from "../../library/lifecycle/first-server.ts";
 import type { SharedNodeOptions } from "../../library/node/node-options.ts";
 import { openShared } from "../../library/node-registry.ts";
-import { memberOptionsOf } from "../../ring/member-options.ts";
+import { memberOptionsOf, refuseRemovedOptions } from "../../ring/member-options.ts";
 
 /**
  * Either `cache`, or options with which the adapter opens a cache as `sharedCache` does. With `onOwn` or `onRelease`,
@@ -22,7 +22,9 @@ export class LazyCache {
   #stopWaiting: (() => void) | undefined;
   #isUsed = false;
 
+  /** Throws OPTION_INVALID for a removed option. */
   constructor({ cache, ...options }: AdapterOptions) {
+    refuseRemovedOptions(options, "an adapter");
     this.#given = cache as Cache | undefined;
     this.#options = options;
   }

@@ -14,10 +14,7 @@ export interface Serializer<V> {
 /** The first byte of a structured value. It never occurs in UTF-8, which distinguishes structured values from JSON. */
 const structuredMark = 0xc1;
 
-/**
- * Stores any JSON value, but not a top-level `undefined`. Also reads values written by {@link structuredSerializer}.
- * @superseded Use `serializer: "json"`.
- */
+/** Stores any JSON value, but not a top-level `undefined`. Also reads values written by {@link structuredSerializer}. */
 export const jsonSerializer: Serializer<unknown> = {
   encode(value) {
     let text: string | undefined;
@@ -40,7 +37,7 @@ export const jsonSerializer: Serializer<unknown> = {
 
 /**
  * Stores values that `structuredClone` supports, including Map, Set, Date, BigInt, RegExp, typed arrays and
- * circular references. Also reads JSON. @superseded Use `serializer: "structured"`.
+ * circular references. Also reads JSON.
  */
 export const structuredSerializer: Serializer<unknown> = {
   encode(value) {
@@ -77,13 +74,13 @@ function decodeStructured(bytes: Buffer): unknown {
   return deserializer.readValue();
 }
 
-/** Stores raw bytes. @superseded Use `serializer: "bytes"`. */
+/** Stores raw bytes. */
 export const bytesSerializer: Serializer<Uint8Array> = {
   encode: (value) => value,
   decode: (bytes) => Buffer.from(bytes),
 };
 
-/** Plain UTF-8 text, as the command line, the HTTP API and Redis clients store it. @superseded Use `serializer: "string"`. */
+/** Plain UTF-8 text, as the command line, the HTTP API and Redis clients store it. */
 export const stringSerializer: Serializer<string> = {
   encode(value) {
     if (typeof value === "string" && value.isWellFormed()) return Buffer.from(value);
@@ -112,7 +109,7 @@ export function isBuiltIn(serializer: object): boolean {
 }
 
 /** Undefined for a custom serializer. */
-export function builtInNameOf(serializer: unknown): SerializerName | undefined {
+function builtInNameOf(serializer: unknown): SerializerName | undefined {
   return (Object.keys(builtInSerializers) as SerializerName[]).find(
     (name) => builtInSerializers[name] === serializer,
   );

@@ -113,6 +113,7 @@ export const nodeOptionNames: readonly string[] = [
   ...memberOptionNames,
   "maxMemory",
   "maxBuffers",
+  "eviction",
   "noEvict",
   "membersLost",
   "data",
@@ -137,8 +138,7 @@ const nearBytesMin = 1024 * 1024;
 const embeddedBytesMax = 256 * 1024 * 1024;
 
 export function storageConfigOf(options: NodeOptions): Partial<StorageConfig> {
-  const { maxMemoryBytes, maxBuffers, eviction, noEvict, membersLost, role } = options;
-  const maxMemory = options.maxMemory ?? (maxMemoryBytes === 0 ? "50%" : maxMemoryBytes);
+  const { maxMemory, maxBuffers, eviction, noEvict, membersLost, role } = options;
   const preset = Math.min(machineMemoryBytes() * embeddedShare, embeddedBytesMax);
   return {
     maxMemoryBytes:

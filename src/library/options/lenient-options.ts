@@ -1,4 +1,4 @@
-/** Lets `get`, `has`, `delete`, `set` and `compareAndSet` accept the arguments of 0.1.0, and warns of suspect ones. */
+/** Lets `get`, `has`, `delete`, `set` and `compareAndSet` accept lenient arguments, and warns of suspect ones. */
 import { canHoldOptions, described, notOptions, pickOptions, warnOnce } from "../../config/options.ts";
 import { type CallOptions, callOptionNames } from "./calls.ts";
 import { type Duration, durationMs } from "./durations.ts";

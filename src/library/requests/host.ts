@@ -30,7 +30,7 @@ export class Host {
   readonly closed: Promise<void>;
   /** The open query caches, which are included in reports and closed with the node. */
   readonly queryCaches = new Set<{
-    readonly id?: string | undefined;
+    readonly id: string;
     /** Called when a factory of any of them starts. */
     beforeLoad?(): void;
     status(): QueryCacheStatus;

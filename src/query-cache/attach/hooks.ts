@@ -56,7 +56,7 @@ export function installHooks(
       query,
       id: ++callCount,
       isFirst: !client.hasExecuted,
-      loads: loads.enclosingLoads?.() ?? [],
+      loads: loads.enclosingLoads(),
       queuedAtMs: runtime.monotonicMs(),
       timeoutMs: timeoutMsOf(client),
       send: () => submit.call(query, client.connection),

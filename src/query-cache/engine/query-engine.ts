@@ -16,7 +16,7 @@ const installTimeoutMs = 120_000;
 
 export class QueryEngine {
   /** Equal for engines that can replace each other. They may belong to different copies of one release. */
-  readonly id: string | undefined;
+  readonly id: string;
   readonly parts: SharedParts;
   isClosed = false;
   readonly #runtime: Runtime;
@@ -27,13 +27,13 @@ export class QueryEngine {
   /** Finds or creates the engine, which stays open until each `user` has called {@link release}. */
   static open(backend: QueryBackend<Cache>, settings: Settings, user: symbol): QueryEngine {
     const id = idOf(backend, settings);
-    const found = id && [...backend.host.queryCaches].find((other) => other.id === id);
+    const found = [...backend.host.queryCaches].find((other) => other.id === id);
     const engine = (found as QueryEngine | undefined) ?? new QueryEngine(backend, settings, id);
     engine.addUser(user);
     return engine;
   }
 
-  private constructor(backend: QueryBackend<Cache>, settings: Settings, id: string | undefined) {
+  private constructor(backend: QueryBackend<Cache>, settings: Settings, id: string) {
     this.id = id;
     this.#runtime = backend.host.runtime;
     this.parts = createParts(backend, settings, {
@@ -122,7 +122,7 @@ export class QueryEngine {
   }
 }
 
-function idOf({ scopeId }: QueryBackend<Cache>, settings: Settings): string | undefined {
+function idOf({ scopeId }: QueryBackend<Cache>, settings: Settings): string {
   const mapsAsLists = (_: string, value: unknown): unknown => (value instanceof Map ? [...value] : value);
-  return scopeId && JSON.stringify([thisRelease.release, scopeId, settings], mapsAsLists);
+  return JSON.stringify([thisRelease.release, scopeId, settings], mapsAsLists);
 }

@@ -1,7 +1,7 @@
 /** The format of a node's record in the members bucket. */
 import { type DiskReport, isDiskReportLike } from "../partition-map/disks.ts";
 import { isPeerLike } from "../partition-map/map-wire.ts";
-import { type History, type Member, redisAddressOf } from "../partition-map/partition-map.ts";
+import type { History, Member } from "../partition-map/partition-map.ts";
 import type { SharedSettings } from "./shared-settings.ts";
 
 /** A member's reachability report. */
@@ -65,8 +65,8 @@ export function isClient(record: MemberRecord | undefined): boolean {
 }
 
 export function memberOfRecord(record: MemberRecord): Member {
-  const { id, incarnation, host, port, http, zone, leaving, about } = record;
-  const more = { ...redisAddressOf(record), ...(about !== undefined && { about }) };
+  const { id, incarnation, host, port, http, redisCluster, zone, leaving, about } = record;
+  const more = { ...(redisCluster && { redisCluster }), ...(about !== undefined && { about }) };
   return { id, incarnation, host, port, http, ...more, zone, leaving, dead: "" };
 }
 

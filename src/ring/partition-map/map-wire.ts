@@ -5,7 +5,7 @@
  * A map can be encoded as a delta from an earlier one, its *base*. Changing a few partitions then takes a few hundred
  * bytes, regardless of cluster size. Any map can be the base, because the delta doesn't depend on the maps in between.
  */
-import { type Assignment, type Member, namedIn, type PartitionMap, redisAddressOf } from "./partition-map.ts";
+import { type Assignment, type Member, namedIn, type PartitionMap } from "./partition-map.ts";
 
 const origins = ["empty", "handover", "promotion"] as const;
 const deaths: readonly unknown[] = ["", "gone", "silent"] satisfies Member["dead"][];
@@ -154,7 +154,7 @@ function mapFrom(
   const before = new Map(known?.members.map((member) => [member.incarnation, member]));
   const members = named.flatMap((one): readonly Member[] => {
     if (Array.isArray(one)) return found!.members.slice(one[0], one[0] + one[1]);
-    const member = { ...(one as Member), ...redisAddressOf(one as Member) };
+    const member = one as Member;
     if (!isPeerLike(member) || !deaths.includes(member.dead)) throw new Error("it isn't a partition map");
     const was = before.get(member.incarnation);
     return [was !== undefined && sameMember(member, was) ? was : member];

@@ -11,8 +11,6 @@ export interface Member extends PeerAddress {
   readonly http: string;
   /** The `host:port` for Redis Cluster clients; absent if the member doesn't serve them. */
   readonly redisCluster?: string;
-  /** @deprecated The name of {@link redisCluster} in 0.1.0. */
-  readonly redis?: string;
   /** Failure zone; empty if none is named. */
   readonly zone: string;
   /**
@@ -148,16 +146,6 @@ export function featureLevelOf({ featureLevel }: PartitionMap): number {
 export function aboutOf({ about }: Pick<Member, "about">): About {
   return isAboutLike(about) ? about : firstReleases;
 }
-
-/**
- * The Redis Cluster address under both of its names, so that 0.1.0 and later nodes keep each other in their slot maps.
- */
-export function redisAddressOf(member: RedisAddress): RedisAddress {
-  const address = member.redisCluster ?? member.redis;
-  return typeof address === "string" && address !== "" ? { redisCluster: address, redis: address } : {};
-}
-
-type RedisAddress = Pick<Member, "redis" | "redisCluster">;
 
 export function memberOf(map: PartitionMap, id: string): Member | undefined {
   return map.members.find((member) => member.id === id);

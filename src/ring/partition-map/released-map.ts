@@ -1,8 +1,8 @@
 /**
- * The partition map as `ringcache/ring` exposes it, under its released names. This is the only place that translates
+ * The partition map as `ringcache/ring` exposes it, under its documented names. This is the only place that translates
  * them. Results are cached, so an unchanged map or assignment stays the same object for the application too.
  */
-import type { Assignment, PartitionMap } from "./partition-map.ts";
+import type { Assignment, Member, PartitionMap } from "./partition-map.ts";
 
 /** A partition's assignment. */
 export interface Row extends Omit<Assignment, "replicas"> {
@@ -11,7 +11,10 @@ export interface Row extends Omit<Assignment, "replicas"> {
 }
 
 /** The partition map. */
-export interface Table extends Omit<PartitionMap, "assignments" | "tokenBase"> {
+export interface Table {
+  /** Increases with every published map. */
+  readonly epoch: number;
+  readonly members: readonly Member[];
   /** The assignments, indexed by partition. */
   readonly rows: readonly Row[];
 }
@@ -22,8 +25,7 @@ const releasedAssignments = new WeakMap<Assignment, Row>();
 export function releasedMapOf(map: PartitionMap): Table {
   let released = maps.get(map);
   if (released === undefined) {
-    const { assignments, tokenBase: _, ...rest } = map;
-    released = { ...rest, rows: assignments.map(releasedAssignmentOf) };
+    released = { epoch: map.epoch, members: map.members, rows: map.assignments.map(releasedAssignmentOf) };
     maps.set(map, released);
   }
   return released;

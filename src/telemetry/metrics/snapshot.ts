@@ -24,7 +24,6 @@ export interface NamespaceReading {
 
 /**
  * A node's state and its counters since startup. It is plain data, so it can be sent to another node as JSON.
- * @internal Use `cache.metrics()`.
  */
 export interface NodeSnapshot {
   readonly node: string;
@@ -221,7 +220,7 @@ export interface PeerReading {
   readonly lostLinks: number;
 }
 
-/** A node's activity between two snapshots, as {@link ratesBetween} returns it. @internal Use `cache.metrics()`. */
+/** A node's activity between two snapshots, as {@link ratesBetween} returns it. */
 export interface Rates {
   /** Operations of this node's own clients, over all APIs. */
   readonly operationsPerSecond: number;
@@ -239,7 +238,7 @@ export type Counted = Pick<NodeSnapshot, "incarnation" | "atMs" | "operations" |
 
 /**
  * The rates between two snapshots of one node. Undefined if they are from different incarnations, or no time
- * has passed. @internal Use `cache.metrics()`.
+ * has passed.
  */
 export function ratesBetween(before: Counted, after: Counted): Rates | undefined {
   const seconds = (after.atMs - before.atMs) / 1_000;

@@ -1,6 +1,6 @@
 // Runs in Jest with its default configuration.
 const { join } = require("node:path");
-const { bytesSerializer, createCache, Embedded, RingcacheError } = require("ringcache");
+const { createCache, Embedded, RingcacheError } = require("ringcache");
 
 test.each(Object.keys(require("ringcache/package.json").exports))("entry point %s loads", (entry) => {
   expect(Object.keys(require(`ringcache${entry.slice(1)}`))).not.toEqual([]);
@@ -13,7 +13,7 @@ test.each([
 ])(
   "two nodes share entries through %s",
   async (_, store) => {
-    const options = { ...store, platform: "jest", partitions: 8, serializer: bytesSerializer };
+    const options = { ...store, platform: "jest", partitions: 8, serializer: "bytes" };
     const one = await createCache({ ...options, node: "one" });
     const two = await createCache({ ...options, node: "two" });
     await one.set("key", Buffer.from("value"));

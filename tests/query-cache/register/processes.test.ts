@@ -62,14 +62,18 @@ test("a lone command starts no node, creates nothing, says nothing, and keeps it
   expect(await hasSchema(shop)).toBe(false);
 });
 
-test.for(["the database", "a folder", "NATS"])(
+test.for(["the database", "a folder", "NATS", "RINGCACHE_NATS without a scheme"])(
   "a command joins through %s as a client, and its first write shows at once",
   async (store) => {
     const { serve, run } = await open();
-    const nats = store === "NATS" ? await startNatsServer() : undefined;
+    const nats = store.includes("NATS") ? await startNatsServer() : undefined;
     onTestFinished(() => nats?.stop());
     const variables: Record<string, string> =
-      store === "the database" ? {} : { RINGCACHE_COORDINATION: nats?.url ?? "./store" };
+      store === "the database"
+        ? {}
+        : store.startsWith("RINGCACHE_NATS")
+          ? { RINGCACHE_NATS: `127.0.0.1:${nats!.port}` }
+          : { RINGCACHE_COORDINATION: nats?.url ?? "./store" };
     const lone = `${withPool} await pool.query("UPDATE products SET price = 1"); console.log(${threadCount});`;
     expect(await run(lone, variables)).toEqual(silently("0"));
     const { url } = await serve(undefined, variables);

@@ -1,7 +1,14 @@
-/** Calls written against 0.1.0. Those without a cast also check that the types still accept them. */
+/** The manual's lenient arguments, and the options that were removed. Calls without a cast also check the types. */
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { machineMemoryBytes } from "../../../src/base/machine.ts";
-import { type Cache, type CreateCacheOptions, createCache, Embedded } from "../../../src/index.ts";
+import { nextCaches } from "../../../src/adapters/next.ts";
+import driver from "../../../src/adapters/unstorage.ts";
+import {
+  type Cache,
+  type CreateCacheOptions,
+  createCache,
+  Embedded,
+  sharedCache,
+} from "../../../src/index.ts";
 import { joinRing } from "../../../src/ring/index.ts";
 
 const emitWarning = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
@@ -72,8 +79,7 @@ test.each<[object, RegExp?]>([
   [{ colour: "red" }, /^createCache has no option "colour"; valid options: node, /],
   [{ serializer: null }, /serializer of createCache is null/],
   [{ log: { info() {}, warn() {}, error() {} } }, /it has no debug$/],
-  [{ onOwn: null, onRelease: false }],
-  [{ zone: 1, platform: 2 }],
+  [{ onOwn: null, onRelease: null }],
 ])("createCache accepts %j", async (options, warning) => {
   const opened = await open(options);
   await opened.set("k", [1]);
@@ -81,28 +87,39 @@ test.each<[object, RegExp?]>([
   expect(warnings()).toEqual(once(warning));
 });
 
-test("createCache reads a class instance, and maxMemoryBytes sets the memory limit", async () => {
+test("createCache reads a class instance", async () => {
   class Settings {
-    get maxMemoryBytes(): number {
+    get maxMemory(): number {
       return 2 ** 23;
     }
   }
   expect((await open(new Settings())).node.stats().memory_max_bytes).toBe(2 ** 23);
-  expect((await open({ maxMemoryBytes: 0 })).node.stats().memory_max_bytes).toBe(
-    Math.floor(machineMemoryBytes() / 2),
-  );
 });
 
-test("joinRing accepts the options of 0.1.0", async () => {
-  const nats = new Embedded();
-  const ring = await joinRing({
-    coordination: nats,
-    advertiseRedis: "127.0.0.1:1",
-    maxMemoryBytes: 0,
-    eviction: "lru",
-    ...{ onown: 1 },
-  });
-  onTestFinished(() => ring.close());
-  expect([ring.isLeased, ring.map.members[0]!.redis]).toEqual([true, "127.0.0.1:1"]);
+test("joinRing warns of an unknown option", async () => {
+  const ring = await joinRing({ coordination: new Embedded(), ...{ onown: 1 } });
+  await ring.close();
   expect(warnings()).toEqual(once(/did you mean "onOwn"/));
+});
+
+test.each<[string, (options: never) => unknown]>([
+  ["createCache", createCache],
+  ["sharedCache", sharedCache],
+  ["joinRing", joinRing],
+  ["nextCaches", nextCaches],
+  ["the unstorage driver", driver],
+  ["an adapter that is given a cache", (options: object) => nextCaches({ ...options, cache })],
+])("%s refuses a removed option, and names its replacement", async (_, open) => {
+  const coordination = new Embedded();
+  for (const [options, message] of [
+    [{ nats: coordination }, /option nats .* use coordination/],
+    [{ coordination, nats: undefined }, /option nats .* use coordination/],
+    [{ coordination, maxMemoryBytes: 0 }, /option maxMemoryBytes .* use .*maxMemory$/],
+    [{ coordination, advertiseRedis: "127.0.0.1:1" }, /option advertiseRedis .* use advertiseRedisCluster/],
+  ] as const) {
+    await expect(async () => await open(options as never)).rejects.toMatchObject({
+      code: "OPTION_INVALID",
+      message: expect.stringMatching(message),
+    });
+  }
 });

@@ -1,28 +1,32 @@
-/** Lists the public names of a built checkout or release. Types and library options are in `released-types.ts`. */
-import { existsSync, readFileSync } from "node:fs";
+/** Lists the public names of the built checkout. Types and library options are in `tests/package/public-api.txt`. */
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { errorTable } from "../../../src/base/errors.ts";
+import { commands, options } from "../../../src/cli/args/options.ts";
+import { logEvents } from "../../../src/telemetry/log-events.ts";
+import { metrics } from "../../../src/telemetry/metrics/table.ts";
 import { eventually } from "../../support/processes/node-process.ts";
-import { connect, type DevCluster, startDev } from "./dev-cluster.ts";
+import { checkout, connect, type DevCluster, startDev } from "./dev-cluster.ts";
 
 /** Sorted lines such as `flag --node start` or `field /status.members[].id`. */
-export async function surfaceOf(folder: string): Promise<string[]> {
-  const dev = await startDev(folder);
+export async function currentSurface(): Promise<string[]> {
+  const dev = await startDev(checkout);
   const lists = await Promise.all([
-    exportsOf(folder),
-    tablesOf(folder),
-    routesOf(folder, dev),
+    exportNames(),
+    tableNames(),
+    routesOf(dev),
     fieldsOf(dev),
     redisCommandsOf(dev),
   ]);
   return [...new Set(lists.flat())].sort();
 }
 
-async function exportsOf(folder: string): Promise<string[]> {
-  const { exports } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
+async function exportNames(): Promise<string[]> {
+  const { exports } = JSON.parse(readFileSync(join(checkout, "package.json"), "utf8"));
   const lines: string[] = [];
   for (const [entry, conditions] of Object.entries(exports)) {
     if (entry === "./package.json") continue;
-    const module = await import(join(folder, importTargetOf(conditions)));
+    const module = await import(join(checkout, importTargetOf(conditions)));
     for (const name of Object.keys(module)) lines.push(`export ringcache${entry.slice(1)} ${name}`);
   }
   return lines;
@@ -34,26 +38,7 @@ function importTargetOf(target: unknown): string {
   return importTargetOf(conditions.import ?? conditions.default);
 }
 
-async function tablesOf(folder: string): Promise<string[]> {
-  // Today's path, then that of 0.1.0 and 0.2.0.
-  const load = (...files: string[]) =>
-    import(files.map((file) => join(folder, "src", file)).find(existsSync)!);
-  const { commands, options }: typeof import("../../../src/cli/args/options.ts") = await load(
-    "cli/args/options.ts",
-    "cli/options.ts",
-  );
-  const { errorTable }: typeof import("../../../src/base/errors.ts") = await load(
-    "base/errors.ts",
-    "errors.ts",
-  );
-  const { logEvents }: typeof import("../../../src/telemetry/log-events.ts") = await load(
-    "telemetry/log-events.ts",
-    "log-events.ts",
-  );
-  const { metrics }: typeof import("../../../src/telemetry/metrics/table.ts") = await load(
-    "telemetry/metrics/table.ts",
-    "metrics/table.ts",
-  );
+function tableNames(): string[] {
   return [
     ...Object.keys(commands).map((name) => `command ${name}`),
     ...Object.entries(options).flatMap(([name, option]) => [
@@ -73,10 +58,8 @@ async function tablesOf(folder: string): Promise<string[]> {
 }
 
 /** Probes each documented path with an unsupported method: the reply lists the supported ones, and nothing is executed. */
-async function routesOf(folder: string, { url }: DevCluster): Promise<string[]> {
-  // Up to 0.6.0, the manual had no subfolders.
-  const paths = ["reference", "."].map((section) => join(folder, "docs", section, "http.md"));
-  const page = readFileSync(paths.find((path) => existsSync(path))!, "utf8");
+async function routesOf({ url }: DevCluster): Promise<string[]> {
+  const page = readFileSync(join(checkout, "docs/reference/http.md"), "utf8");
   const lines: string[] = [];
   for (const [, path] of page.matchAll(/^\| `[A-Z]+ (\/[\w/]*)/gm)) {
     const response = await fetch(url + path, { method: "PATCH" });
