@@ -1,4 +1,4 @@
-/** The adapters of each release, built from its commit, share a cache with the current ones. */
+/** The current adapters read what those of each release stored, and share a cache with those of the last release. */
 import { join } from "node:path";
 import { finished } from "node:stream/promises";
 import rateLimit from "@fastify/rate-limit";
@@ -12,12 +12,13 @@ import { RingcacheSessionStore } from "../../src/adapters/session.ts";
 import { UndiciRingcache } from "../../src/adapters/undici.ts";
 import driver from "../../src/adapters/unstorage.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
-import { folderOf, releases } from "../releases/releases.ts";
+import { folderOf, lastRelease, releases } from "../releases/releases.ts";
 import { addToCart, cacheWithClock, call, libraries, logIn, startSite, userOf } from "./session-site.ts";
 
 describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version", ({ version, commit }) => {
   /** 0.2.0 ignored a Keyv namespace without a key prefix, and the `base` of unstorage. */
   const hasNamespaces = version !== "0.2.0";
+  const isLive = version === lastRelease.version;
   let cache: TestCache;
   let folder: string;
   beforeAll(async () => {
@@ -48,14 +49,14 @@ describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version"
     expect(await driver(hasNamespaces ? { cache, base: "base" } : { cache }).getItem("c")).toBe("2");
   });
 
-  test("undici's store and that of the release read each other's responses", async () => {
+  test("undici's store reads the release's responses, and the last release reads the current one's", async () => {
     const stores: UndiciRingcache[] = [
       new (await released("undici")).UndiciRingcache(cache),
       new UndiciRingcache(cache),
     ];
     const times = { cachedAt: Date.now(), staleAt: Date.now(), deleteAt: Date.now() + 600_000 };
     const headers = { accept: "text/plain" };
-    for (const [index, writer] of stores.entries()) {
+    for (const [index, writer] of stores.slice(0, isLive ? 2 : 1).entries()) {
       for (const variant of [{}, { vary: headers }]) {
         const request = {
           origin: "http://127.0.0.1",
@@ -70,9 +71,9 @@ describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version"
     }
   });
 
-  test("the Next.js handlers and those of the release share entries and revalidations", async () => {
+  test("the Next.js handlers read the release's entries and revalidations, and the last release reads theirs", async () => {
     const versions: NextCaches[] = [(await released("next")).nextCaches({ cache }), nextCaches({ cache })];
-    for (const [index, writer] of versions.entries()) {
+    for (const [index, writer] of versions.slice(0, isLive ? 2 : 1).entries()) {
       const reader = versions[1 - index]!;
       for (const key of [`tag-${index}`, `_N_T_/${index}`]) {
         const [tags, softTags] = key.startsWith("tag") ? [[key], []] : [[], [key]];
@@ -88,14 +89,35 @@ describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version"
           Promise.resolve({ ...entry, value: new Blob(["result"]).stream() }),
         );
         expect(await read()).toEqual(["data", "result"]);
-        await writer.useCacheHandler.updateTags([key]);
+        // 0.2.0 recorded the revalidation of a path only for its running instances.
+        await (version === "0.2.0" && softTags.length > 0 ? reader : writer).useCacheHandler.updateTags([
+          key,
+        ]);
         expect(await read()).toEqual([undefined, ""]);
       }
     }
   });
 });
 
-describe.each(releases.filter(({ level }) => level >= 4))("the session store of $version", ({ commit }) => {
+describe.each(releases.filter(({ level }) => level >= 4))("a session that $version stored", ({ commit }) => {
+  test.each(libraries.slice(0, 2))("is continued by the current store, with %s", async (library) => {
+    const load = (file: string) => import(join(folderOf(commit), "dist", file));
+    const { RingcacheSessionStore: Old } = await load("adapters/session.js");
+    await using old: TestCache = await (await load("testing.js")).createTestCache();
+    await using cache = await createTestCache();
+    const start = (store: RingcacheSessionStore) =>
+      startSite(library, store, { cookie: { maxAge: 3_600_000 } });
+    const oldSite = await start(new Old(old));
+    const { cookie } = await oldSite(logIn);
+    await oldSite(addToCart, cookie);
+    for await (const [key, value] of old.entries()) await cache.set(key, value, { ttl: "1h" });
+    const site = await start(new RingcacheSessionStore(cache));
+    expect((await site(addToCart, cookie)).result).toBe("bookbook");
+  });
+});
+
+describe(`the session store of ${lastRelease.version}`, () => {
+  const { commit } = lastRelease;
   test.each(libraries.slice(0, 2))(
     "shares sessions and logouts with the current one, with %s",
     async (library) => {
@@ -118,39 +140,32 @@ describe.each(releases.filter(({ level }) => level >= 4))("the session store of 
       }
     },
   );
-});
 
-describe.each(releases.filter(({ level }) => level >= 5))(
-  "beside the session store of $version",
-  ({ commit }) => {
-    const hourMs = 3_600_000;
-    test.each(
-      libraries.flatMap((library) => [{}, { maxAge: hourMs }].map((cookie) => [library, cookie] as const)),
-    )(
-      "no session ends early and no slack accumulates, with %s and the cookie %j",
-      async (library, settings) => {
-        const { cache, advance } = await cacheWithClock();
-        const { RingcacheSessionStore: Old } = await import(
-          join(folderOf(commit), "dist/adapters/session.js")
-        );
-        const start = (Store: typeof RingcacheSessionStore) =>
-          startSite(library, new Store(cache, { ttl: "1h" }), { cookie: settings, rolling: true });
-        const sites = [await start(Old), await start(RingcacheSessionStore)];
-        const { cookie } = await sites[1]!(logIn);
-        const key = (await cache.keys().next()).value!;
-        // The periods are coprime, so each pause meets each handler and each succession of releases.
-        for (let i = 0; i < 60; i++) {
-          advance([0, 20_000, 15_000, hourMs - 1, 40_000][i % 5]!);
-          await sites[(i >> 1) % 2]!(i % 3 === 0 ? addToCart : userOf, cookie);
-          const { value, expiresAt } = (await cache.entry(key))!;
-          expect(value).toMatchObject({ user: "alice" });
-          expect(expiresAt! - Date.now()).toBeGreaterThanOrEqual(hourMs);
-          expect(expiresAt! - Date.now()).toBeLessThanOrEqual(hourMs + hourMs / 100);
-        }
-      },
-    );
-  },
-);
+  const hourMs = 3_600_000;
+  test.each(
+    libraries.flatMap((library) => [{}, { maxAge: hourMs }].map((cookie) => [library, cookie] as const)),
+  )(
+    "no session ends early and no slack accumulates, with %s and the cookie %j",
+    async (library, settings) => {
+      const { cache, advance } = await cacheWithClock();
+      const { RingcacheSessionStore: Old } = await import(join(folderOf(commit), "dist/adapters/session.js"));
+      const start = (Store: typeof RingcacheSessionStore) =>
+        startSite(library, new Store(cache, { ttl: "1h" }), { cookie: settings, rolling: true });
+      const sites = [await start(Old), await start(RingcacheSessionStore)];
+      const { cookie } = await sites[1]!(logIn);
+      const key = (await cache.keys().next()).value!;
+      // The periods are coprime, so each pause meets each handler and each succession of releases.
+      for (let i = 0; i < 60; i++) {
+        advance([0, 20_000, 15_000, hourMs - 1, 40_000][i % 5]!);
+        await sites[(i >> 1) % 2]!(i % 3 === 0 ? addToCart : userOf, cookie);
+        const { value, expiresAt } = (await cache.entry(key))!;
+        expect(value).toMatchObject({ user: "alice" });
+        expect(expiresAt! - Date.now()).toBeGreaterThanOrEqual(hourMs);
+        expect(expiresAt! - Date.now()).toBeLessThanOrEqual(hourMs + hourMs / 100);
+      }
+    },
+  );
+});
 
 test.each(releases.filter(({ level }) => level >= 7))(
   "the rate-limit stores of $version share their counters with the current ones",

@@ -114,23 +114,6 @@ test("beside 0.6.0, attach caches nothing, and its writes reach that release's r
   expect(await app.rows(bySeven)).toEqual([{ price: 12 }]);
 });
 
-test("an earlier ringcache/postgres refuses a cache of this release, whose cluster would rely on its signals", async () => {
-  const { cache, urlFor } = await empty();
-  const old = await import(`${pathToFileURL(folderOf("cfa4e1a4"))}/dist/adapters/postgres.js`);
-  expect(() => old.queryCache(cache, { url: urlFor(), tables })).toThrow("from an earlier release");
-});
-
-test("this release's ringcache/postgres works on a cache of 0.7.0 in the same process", async () => {
-  const shop = await empty();
-  const { createTestCache } = await import(`${pathToFileURL(folderOf("cfa4e1a4"))}/dist/testing.js`);
-  const cache = await createTestCache();
-  onTestFinished(() => cache.close());
-  const app = await attach({ ...shop, cache });
-  await expectCached(app.queries);
-  await app.rows(update);
-  expect(await loads(app.queries)).toBe(true);
-});
-
 test("a partitioned table is bypassed while it has triggers of 0.6.0, and both releases follow MERGE after install()", async () => {
   const { old, oldLoads, queries, open, urlFor, sql } = await besideRelease6();
   const [{ server_version_num }] = await sql("SHOW server_version_num");

@@ -102,6 +102,7 @@ export class DirectNode implements NodeHandle {
       clusterName: ring.config.platform,
       clusterId: ring.map.history?.id ?? ring.incarnation,
       partitionCount: ring.config.partitions,
+      featureLevel: ring.featureLevel,
       sharesWindow,
       slowLogThresholdMs: slowLog.thresholdMs,
       stranded: ring.stranded,

@@ -111,6 +111,7 @@ export class ThreadNode implements NodeHandle {
       clusterName: config.platform,
       clusterId: "",
       partitionCount: config.partitions,
+      featureLevel: 0,
       sharesWindow: false,
       slowLogThresholdMs: Number.POSITIVE_INFINITY,
     };
