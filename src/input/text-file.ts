@@ -1,14 +1,13 @@
 /** Text files as editors and shells save them. Windows PowerShell's `>` writes UTF-16. */
+import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
 
-export const utf8Bom: Buffer = Buffer.of(0xef, 0xbb, 0xbf);
-
-/** Removes a byte order mark and converts UTF-16 to UTF-8. Content without a mark is returned unchanged. */
+/**
+ * Removes a byte order mark and converts UTF-16 to UTF-8, omitting an incomplete last character. Content without a mark
+ * is returned unchanged, because a password can be any bytes.
+ */
 export function toUtf8(content: Buffer): Buffer {
-  if (content.subarray(0, utf8Bom.length).equals(utf8Bom)) return content.subarray(utf8Bom.length);
-  const mark = content.toString("hex", 0, 2);
-  if (mark !== "fffe" && mark !== "feff") return content;
-  const units = Buffer.from(content.subarray(2, content.length - (content.length % 2)));
-  return Buffer.from((mark === "feff" ? units.swap16() : units).toString("utf16le"));
+  const encoding = getBOMEncoding(content);
+  return encoding ? Buffer.from(new TextDecoder(encoding).decode(content, { stream: true })) : content;
 }
 
 /** UTF-8 with every line trimmed and ended by LF, for formats in which that whitespace has no meaning. Not for passwords. */

@@ -3,7 +3,6 @@
  * the input contains, parsing time is linear in its size and spread over the ticks in which it arrives.
  */
 
-import { utf8Bom } from "../../input/text-file.ts";
 import { BoundedBytes } from "./bounded-bytes.ts";
 import { isNumber, isScalar, scalarStart, scalarStep } from "./json-scalar.ts";
 import { JsonString } from "./json-string.ts";
@@ -51,6 +50,7 @@ const comma = 0x2c;
 const colon = 0x3a;
 const openBracket = 0x5b;
 const closeBracket = 0x5d;
+const utf8Bom = [0xef, 0xbb, 0xbf];
 const openBrace = 0x7b;
 const closeBrace = 0x7d;
 
