@@ -17,7 +17,7 @@ test.each(releasesOfTier(releases))(
       ...(await import(join(dist, "index.js"))),
       ...(await import(join(dist, "ring", "index.js"))),
     };
-    const caches = { nats: server.url, platform: "caches", partitions: 8 };
+    const caches = { coordination: server.url, platform: "caches", partitions: 8 };
     const rings = { ...caches, platform: "rings" };
     const oldCache = await released.createCache(caches);
     const oldRing = await released.joinRing(rings);

@@ -1,12 +1,12 @@
 /** A process that has installed another release of the package beside this one. */
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import * as postgres from "../../src/adapters/postgres.ts";
-import { thisRelease } from "../../src/config/release.ts";
-import { Embedded, sharedCache } from "../../src/index.ts";
-import { createTestCache } from "../../src/testing.ts";
-import { expectCached, loads, tables, useServer } from "../query-cache/shop.ts";
-import { folderOf, lastRelease, releases } from "./releases.ts";
+import * as postgres from "../../../src/adapters/postgres.ts";
+import { thisRelease } from "../../../src/config/release.ts";
+import { Embedded, sharedCache } from "../../../src/index.ts";
+import { createTestCache } from "../../../src/testing.ts";
+import { expectCached, loads, tables, useServer } from "../../query-cache/shop.ts";
+import { folderOf, lastRelease, releases } from "../releases.ts";
 
 const { empty } = useServer();
 const load = (commit: string, file: string) => import(join(folderOf(commit), "dist", `${file}.js`));
