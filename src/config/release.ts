@@ -1,4 +1,4 @@
-/** This release's version and capabilities. Two releases can form one cluster: see `features.ts`. */
+/** This release's version and capabilities. See "Mixed releases" in `docs/contributing/internals/protocols.md`. */
 
 /** The range of peer protocol versions that a node supports. */
 export type Protocols = readonly [lowest: number, highest: number];
@@ -34,10 +34,7 @@ export type StandbyPhase = (typeof standbyPhases)[number];
 export interface About {
   /** As in `package.json`. */
   readonly release: string;
-  /**
-   * A link uses the highest version that both ends support. From version 3, a request of an unknown kind is
-   * refused instead of closing the link. Version 4 adds partial replies and notices.
-   */
+  /** A link uses the highest version that both ends support. */
   readonly protocols: Protocols;
   /** The highest feature level that the node supports. */
   readonly level: number;
@@ -45,41 +42,41 @@ export interface About {
   readonly disk?: string;
   /** The node was stopped and has a disk, so it is expected back and isn't replaced during the restart grace period. */
   readonly returns?: boolean;
-  /** Present once the node's process has had a shutdown signal. Sent with `Feature.standby`. */
+  /** Present once the node's process has had a shutdown signal. */
   readonly standby?: StandbyPhase;
   /** The consistency of the node's near cache; absent if it has none. Writes don't wait for an `eventual` reader. */
   readonly near?: NearConsistency;
   /**
    * The node runs on a thread of its own, and its application may read the near cache for this long after that thread
-   * has died and its connections have closed. Understood with `Feature.nodeThread`.
+   * has died and its connections have closed.
    */
   readonly lingersMs?: number;
-  /** The machine that the node runs on; if absent, the advertised host identifies it. Earlier releases ignore it. */
+  /** The machine that the node runs on; if absent, the advertised host identifies it. */
   readonly machine?: string;
-  /** Equal for nodes that end with the same process. If absent, the node is alone. Used with `Feature.processDomains`. */
+  /** Equal for nodes that end with the same process. If absent, the node is alone. */
   readonly process?: string;
-  /** Absent before 0.3.0. Earlier releases ignore it. */
+  /** Absent in what releases before 0.3.0 have stored. */
   readonly kind?: NodeKind;
   /** The link protection that the node is configured for. Absent if it supports only plaintext links. */
   readonly links?: LinkProtection;
-  /** A cache member's `--max-memory` in bytes. Absent before 0.4.0. Earlier releases ignore it. */
+  /** A cache member's `--max-memory` in bytes. */
   readonly memory?: number;
-  /** Partitions that it has recently refused for lack of memory; absent if none. Earlier releases ignore it. */
+  /** Partitions that it has recently refused for lack of memory; absent if none. */
   readonly refused?: readonly number[];
-  /** Present if the member has `--members-lost wait`. Releases without `Feature.lostMembers` always wait. */
+  /** Present if the member has `--members-lost wait`. */
   readonly membersLost?: "wait";
-  /** The member executes Lua scripts on its partitions. Absent before 0.5.0. Earlier releases ignore it. */
+  /** The member executes Lua scripts on its partitions. */
   readonly runsScripts?: true;
-  /**
-   * Wall-clock times at which the node became an outsider, and founded a provisional cluster. Other members don't keep it.
-   * Earlier releases ignore it.
-   */
+  /** Wall-clock times at which the node became an outsider, and founded a provisional cluster. Other members don't keep it. */
   readonly outsider?: { readonly sinceMs: number; readonly foundedAtMs?: number } | undefined;
 }
 
-export const thisRelease: About = { release: "0.10.0", protocols: [2, 4], level: 9 };
+export const thisRelease: About = { release: "0.10.0", protocols: [4, 4], level: 9 };
 
-/** Assumed for releases before 0.2.0, which advertise no metadata. */
+/** The oldest release that can share a live cluster with this one. Its level is the lowest at which a node serves. */
+export const oldestPeer = { release: "0.9.0", level: 9 } as const;
+
+/** Assumed for the maps and member records of 0.1.0, which have no metadata. */
 export const firstReleases: About = { release: "0.1.0", protocols: [2, 2], level: 1 };
 
 const nameLengthMax = 64;

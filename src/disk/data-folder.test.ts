@@ -263,7 +263,7 @@ test("the saved partition map survives a power loss, and is ignored if corrupt",
   const machine = new Machine();
   let node = await machine.start();
   expect(await node.settle(readMapFile(node.process))).toBeUndefined();
-  await node.settle(node.folder.saveMap({ epoch: 7, rows: ["ä"] }, "current"));
+  await node.settle(node.folder.saveMap({ epoch: 7, rows: ["ä"] }));
   machine.disk.cutPower(0);
   node = await machine.start();
   expect(await node.settle(readMapFile(node.process))).toEqual({ epoch: 7, rows: ["ä"] });
@@ -271,14 +271,11 @@ test("the saved partition map survives a power loss, and is ignored if corrupt",
   expect(await node.settle(readMapFile(node.process))).toBeUndefined();
 });
 
-test.each([true, false])(
-  "a start keeps the name identity.json only if the folder has joined: %s",
-  async (hasJoined) => {
-    const machine = new Machine();
-    const node = await machine.start();
-    if (hasJoined) await node.settle(node.folder.identity.joined(""));
-    await node.settle(node.process.rename("identity.state", "identity.json"));
-    expect((await machine.start()).folder.identity.disk).toBe(node.folder.identity.disk);
-    expect(machine.disk.names.has("identity.json")).toBe(hasJoined);
-  },
-);
+test("a start renames identity.json, and keeps its content", async () => {
+  const machine = new Machine();
+  const node = await machine.start();
+  await node.settle(node.folder.identity.joined(""));
+  await node.settle(node.process.rename("identity.state", "identity.json"));
+  expect((await machine.start()).folder.identity.disk).toBe(node.folder.identity.disk);
+  expect(machine.disk.names.has("identity.json")).toBe(false);
+});

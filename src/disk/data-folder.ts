@@ -40,7 +40,7 @@ import { type JournalFile, journalFolder } from "./journal-reader.ts";
 import { Lock } from "./lock.ts";
 import { type PartitionLoader, type ReadProgress, Recovery } from "./recovery.ts";
 import { Reserve } from "./reserve.ts";
-import { type Naming, StateFiles } from "./state-files.ts";
+import { StateFiles } from "./state-files.ts";
 
 const defaultJournalBytesMin = 128 * 1024 * 1024;
 
@@ -170,10 +170,9 @@ export class DataFolder {
     };
   }
 
-  /** Saves the partition map as JSON, and names the files as its feature level requires. Calls must not overlap. */
-  async saveMap(map: unknown, naming: Naming): Promise<void> {
-    await this.#stateFiles.write("map", map);
-    await this.#stateFiles.rename(naming);
+  /** Saves the partition map as JSON. Calls must not overlap. */
+  saveMap(map: unknown): Promise<void> {
+    return this.#stateFiles.write("map", map);
   }
 
   /** Releases the folder for other processes. Rejects if any write couldn't be made durable. */
@@ -209,8 +208,6 @@ async function openParts(
   for (const folder of [journalFolder, partsFolder, atticFolder]) await disk.makeFolder(folder);
   const stateFiles = new StateFiles(disk);
   const identity = await Identity.open(stateFiles, runtime, owner, boot);
-  // A folder that has never joined counts as new. With legacy names, nodemon would end every start before its join.
-  if (identity.cluster === undefined) await stateFiles.rename("current");
   disk.excludeFromGit?.();
   const { mark } = identity;
   const recovery = new Recovery({

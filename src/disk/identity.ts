@@ -6,7 +6,7 @@ import type { Runtime } from "../base/runtime.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import type { Disk } from "./disk.ts";
 import { journalFolder } from "./journal-reader.ts";
-import { StateFiles, stateFileNames } from "./state-files.ts";
+import { StateFiles } from "./state-files.ts";
 
 /** The format version of all files in the folder. A later release may raise it. */
 const format = 1;
@@ -55,12 +55,12 @@ export class Identity {
     const { disk } = files;
     const found = await read(files, owner);
     if (found === undefined && (await disk.list(journalFolder)).length > 0) {
-      const { current, legacy } = stateFileNames.identity;
       throw new RingcacheError(
         "DATA_CORRUPT",
-        `${disk.location} has a journal, but no ${current} or ${legacy}: restore that file, or use an empty folder.`,
+        `${disk.location} has a journal, but no identity.state: restore that file, or use an empty folder.`,
       );
     }
+    await files.convert();
     const { node, platform, partitions } = owner;
     const made = {
       format,

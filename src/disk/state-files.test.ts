@@ -3,15 +3,18 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { NodeDisk } from "./node-disk.ts";
-import { type Naming, StateFiles } from "./state-files.ts";
+import { StateFiles } from "./state-files.ts";
 
-async function written(naming: Naming): Promise<StateFiles> {
+async function written(naming: "current" | "former"): Promise<StateFiles> {
   const dir = mkdtempSync(join(tmpdir(), "ringcache-state-"));
   onTestFinished(() => rmSync(dir, { recursive: true }));
   const files = new StateFiles(new NodeDisk(dir));
   await files.write("identity", "identity");
   await files.write("map", "map");
-  await files.rename(naming);
+  if (naming === "former") {
+    await files.disk.rename("identity.state", "identity.json");
+    await files.disk.rename("map.state", "table.json");
+  }
   return files;
 }
 
@@ -30,41 +33,28 @@ test.each([1, 1_000])(
 );
 
 test("a state file that is renamed during a read is found", async () => {
-  const writer = await written("legacy");
+  const writer = await written("former");
   const reader = reopened(writer);
-  reader.disk.open = (path, mode) => writer.rename("current").then(() => writer.disk.open(path, mode));
+  reader.disk.open = (path, mode) => writer.convert().then(() => writer.disk.open(path, mode));
   expect(await reader.read("identity")).toBe("identity");
 });
 
-test("a write during a rename doesn't bring the state file's old name back", async () => {
-  const files = await written("legacy");
-  await Promise.all([files.write("identity", 1), files.rename("current"), files.write("identity", 2)]);
-  expect(namesOf(files)).toEqual(["identity.state", "map.state"]);
-  expect(await reopened(files).read("identity")).toBe(2);
+test("a crash during the conversion leaves no identity.json, and the next start finishes it", async () => {
+  const files = await written("former");
+  files.disk.syncFolder = () => Promise.reject(new Error("crash"));
+  await expect(files.convert()).rejects.toThrow("crash");
+  expect(namesOf(files)).toEqual(["identity.state", "table.json"]);
+  const next = reopened(files);
+  expect([await next.read("identity"), await next.read("map")]).toEqual(["identity", "map"]);
+  await next.convert();
+  expect(namesOf(next)).toEqual(["identity.state", "map.state"]);
 });
 
-test.each([
-  ["legacy", "current", ["identity.state", "map.state"]],
-  ["current", "legacy", ["identity.json", "table.json"]],
-] as const)(
-  "a crash between %s and %s names leaves no identity.json, and the next start finishes",
-  async (from, to, names) => {
-    const files = await written(from);
-    files.disk.syncFolder = () => Promise.reject(new Error("crash"));
-    await expect(files.rename(to)).rejects.toThrow("crash");
-    expect(namesOf(files)).toEqual(["identity.state", "table.json"]);
-    const next = reopened(files);
-    expect([await next.read("identity"), await next.read("map")]).toEqual(["identity", "map"]);
-    await next.rename(to);
-    expect(namesOf(next)).toEqual(names);
-  },
-);
-
 test("the state file of an earlier release replaces one that an interrupted first start has left", async () => {
-  const files = await written("legacy");
+  const files = await written("former");
   await reopened(files).write("identity", "interrupted");
   expect(await files.read("identity")).toBe("identity");
-  await files.rename("current");
+  await files.convert();
   expect(await reopened(files).read("identity")).toBe("identity");
 });
 

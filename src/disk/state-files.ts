@@ -2,8 +2,7 @@
  * The two small files of a data folder: its identity and the partition map. They hold JSON with a checksum, and are
  * replaced atomically.
  *
- * Every start rewrites them, so their names must not end in `.json`, which makes nodemon restart the application. Releases
- * before 0.6.0 know only such names, so those are used for as long as the cluster can be rolled back.
+ * Every start rewrites them, so their names must not end in `.json`, which makes nodemon restart the application.
  */
 import { crc32 } from "node:zlib";
 import { RingcacheError } from "../base/errors.ts";
@@ -11,17 +10,16 @@ import { codeOf, type Disk, type DiskFile, type ListedFile, listIfPresent } from
 
 const sizeBytesMax = 64 * 1024 * 1024;
 
-export const stateFileNames = {
-  identity: { current: "identity.state", legacy: "identity.json" },
-  map: { current: "map.state", legacy: "table.json" },
+/** `former`: the name below feature level 6. */
+const names = {
+  identity: { current: "identity.state", former: "identity.json" },
+  map: { current: "map.state", former: "table.json" },
 } as const;
 
-type Kind = keyof typeof stateFileNames;
-export type Naming = "current" | "legacy";
+type Kind = keyof typeof names;
 
 export class StateFiles {
   readonly disk: Disk;
-  readonly #naming: Record<Kind, Naming> = { identity: "current", map: "current" };
   readonly #changes: Partial<Record<Kind, Promise<void>>> = {};
 
   constructor(disk: Disk) {
@@ -39,45 +37,31 @@ export class StateFiles {
     }
   }
 
-  /** Replaces the file durably. A {@link read} under the folder's lock must come first: it finds the names of both files. */
+  /** Replaces the file durably, after any earlier write. {@link convert} must come first. */
   write(kind: Kind, content: unknown): Promise<void> {
-    return this.#inTurn(kind, () => writeJson(this.disk, this.#nameOf(kind), content));
+    const write = (): Promise<void> => writeJson(this.disk, names[kind].current, content);
+    this.#changes[kind] = this.#changes[kind]?.then(write, write) ?? write();
+    return this.#changes[kind];
   }
 
   /**
-   * Renames the files, which must both exist for legacy names.
-   * Earlier releases refuse a folder without `identity.json`, but accept one without a map. That name therefore
-   * disappears first and appears last, so that they can't misread what a crash leaves.
+   * Gives the files their current names. Needs the folder's lock. The identity comes first, because releases that know only
+   * the former names refuse a folder without it, but would accept one without a map.
    */
-  async rename(to: Naming): Promise<void> {
-    const order: Kind[] = to === "current" ? ["identity", "map"] : ["map", "identity"];
-    for (const kind of order.filter((each) => this.#naming[each] !== to)) {
-      await this.#inTurn(kind, async () => {
-        await this.disk.rename(this.#nameOf(kind), stateFileNames[kind][to]);
-        this.#naming[kind] = to;
-        await this.disk.syncFolder("");
-      });
+  async convert(): Promise<void> {
+    const files = await listIfPresent(this.disk, "");
+    for (const { current, former } of [names.identity, names.map]) {
+      if (!files.some(({ name }) => name === former)) continue;
+      await this.disk.rename(former, current);
+      await this.disk.syncFolder("");
     }
   }
 
   async #read(kind: Kind): Promise<unknown> {
     const files = new Map((await listIfPresent(this.disk, "")).map((file) => [file.name, file]));
-    // This release never leaves both names, so a legacy file beside a current one was written later.
-    for (const each of ["identity", "map"] as const)
-      this.#naming[each] = files.has(stateFileNames[each].legacy) ? "legacy" : "current";
-    const found = files.get(this.#nameOf(kind));
+    // A conversion never leaves both names, so a former one beside a current one was written later.
+    const found = files.get(names[kind].former) ?? files.get(names[kind].current);
     return found && (await readJson(this.disk, found));
-  }
-
-  #nameOf(kind: Kind): string {
-    return stateFileNames[kind][this.#naming[kind]];
-  }
-
-  /** A write that overlapped a rename would bring the old name back. */
-  #inTurn(kind: Kind, change: () => Promise<void>): Promise<void> {
-    const changed = this.#changes[kind]?.then(change, change) ?? change();
-    this.#changes[kind] = changed;
-    return changed;
   }
 }
 

@@ -83,7 +83,7 @@ export interface CacheService {
   /** Sends the watcher the cluster's state and then its changes, until {@link unwatch}. Throws OVERLOADED or CLOSED. */
   watch(watcher: ClusterWatcher): Promise<void>;
   unwatch(watcher: ClusterWatcher): void;
-  /** Reports changes to the keys that match the filter, until the watcher is closed. Throws UPGRADE_INCOMPLETE. */
+  /** Reports changes to the keys that match the filter, until the watcher is closed. */
   watchKeys(filter: Filter): Watcher;
   /**
    * Signatures of the text that only nodes of this cluster can compute. The first is the current one; the

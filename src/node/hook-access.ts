@@ -4,7 +4,6 @@
  */
 import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, sleep } from "../base/runtime.ts";
-import { Feature, supports } from "../config/features.ts";
 import type { Request } from "../engine/keyspace/operation.ts";
 import type { Result } from "../engine/keyspace/result.ts";
 import { type HookSettings, wrapHooks } from "../ring/ownership/hook-types.ts";
@@ -71,18 +70,13 @@ export class HookAccess {
     if (this.#reason === "lost") throw lostError();
   }
 
-  /** Like {@link requireReadable}. Also throws HOOK_RESTRICTED and UPGRADE_INCOMPLETE. */
+  /** Like {@link requireReadable}. Also throws HOOK_RESTRICTED. */
   requireWritable(): void {
     this.requireReadable();
     if (this.#reason !== "empty") {
       const message = `only an onOwn with reason "empty" may write: with reason "${this.#reason}", it could overwrite newer entries`;
       throw new RingcacheError("HOOK_RESTRICTED", message);
     }
-    if (!supports(this.#ring.featureLevel, Feature.loadMarkers))
-      throw new RingcacheError(
-        "UPGRADE_INCOMPLETE",
-        "onOwn can store entries from feature level 9: see `ringcache upgrade`",
-      );
   }
 
   /** The result is valid until the next request. Throws CLOSED and the errors of `OwnedPartition.submit`. */

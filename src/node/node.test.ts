@@ -4,9 +4,9 @@ import { until } from "../../tests/support/recorder.ts";
 import type { RingcacheError } from "../base/errors.ts";
 import { systemRuntime as runtime } from "../base/runtime.ts";
 import { defaultNodeConfig } from "../config/config.ts";
-import { type About, firstReleases, thisRelease } from "../config/release.ts";
+import { type About, thisRelease } from "../config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
-import { atomicBatchOf, Code, ofKey, operation, setOf } from "../engine/keyspace/operation.ts";
+import { Code, ofKey, operation, setOf } from "../engine/keyspace/operation.ts";
 import { MemoryTransport } from "../peers/memory-transport.ts";
 import type { PartitionsHook } from "../ring/ownership/hook-types.ts";
 import { silentLog } from "../telemetry/log.ts";
@@ -118,30 +118,26 @@ test("waiting operations fail with CLOSED when the node closes", async () => {
   expect(await get(a, "k").catch((thrown: RingcacheError) => thrown.code)).toBe("CLOSED");
 });
 
-test("a new operation is refused until the upgrade is finished, whichever node owns its key", async () => {
-  const old = await start("old", { about: firstReleases });
-  const node = await start("new");
+test("the feature level waits for the previous release, which is refused once the upgrade is finished", async () => {
+  const next = { ...thisRelease, release: "1.0.0", level: thisRelease.level + 1 };
+  const old = await start("old");
+  const node = await start("new", { about: next });
   await node.ring.waitForPartitions();
-  const createIn = (key: string) => {
-    const given = { expiry: 0, value: Buffer.from("v") };
-    return ask(node, atomicBatchOf([operation(Code.compareAndSet, [Buffer.from(key)], given)]));
-  };
-  const [mine, theirs] = [node, old].map(
-    ({ nodeId }) => keys.find((key) => node.ring.nodeFor(key) === nodeId)!,
-  );
-  for (const key of [mine!, theirs!]) {
-    await expect(createIn(key)).rejects.toMatchObject({ code: "UPGRADE_INCOMPLETE", outcome: "none" });
-    expect(await get(node, key)).toBeNull();
-  }
-  expect(node.ring.featureLevel).toBe(firstReleases.level);
+  expect(await node.ring.call("old", "ring.finish-upgrade")).toBe(thisRelease.level);
   await old.leave();
-  const first = await node.ring.call("new", "ring.finish-upgrade");
-  expect([first, node.ring.featureLevel]).toEqual([thisRelease.level, thisRelease.level]);
-  expect(await createIn(mine!)).toEqual([1]);
-  await expect(start("old", { about: firstReleases })).rejects.toMatchObject({
+  expect(node.ring.featureLevel).toBe(thisRelease.level);
+  const level = await node.ring.call("new", "ring.finish-upgrade");
+  expect([level, node.ring.featureLevel]).toEqual([next.level, next.level]);
+  await expect(start("old")).rejects.toMatchObject({
     code: "RELEASE_REFUSED",
     message: expect.stringMatching(
-      /^old can't join the cluster: it runs ringcache 0\.1\.0, .* ringcache 0\.9\.0 /,
+      /^old can't join the cluster: it runs ringcache .* requires ringcache 1\.0\.0 /,
     ),
   });
+});
+
+test("a cluster that restarts with a later release takes its feature level at once", async () => {
+  await (await start("old")).leave();
+  const next = { ...thisRelease, release: "1.0.0", level: thisRelease.level + 1 };
+  expect((await start("new", { about: next })).ring.featureLevel).toBe(next.level);
 });

@@ -2,14 +2,12 @@
 
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime } from "../base/runtime.ts";
-import { Feature, supports } from "../config/features.ts";
 import { mediumBytesMax } from "../net/admission.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
 import { RecentMaps } from "../reports/cluster-view.ts";
 import type { UnsavedReport } from "../reports/unsaved-report.ts";
 import type { Ring } from "../ring/ring.ts";
 import { PeerKind } from "../ring/rpc/peer-kinds.ts";
-import { keyOf } from "../storage/span.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
 import { Namespaces } from "../telemetry/metrics/namespaces.ts";
 import { OperationCounters } from "../telemetry/metrics/operations.ts";
@@ -53,7 +51,7 @@ export function createParts(
   const near = options.near && new NearReader({ ring, runtime, isEventual, isThread });
   const partitions = new Partitions(runtime, config.partitions, near);
   const context = { ring, runtime, log, partitions, stores, saver: persistence };
-  const readers = new Readers({ ...context, local: near, usage: usageOf(partitions, ring) });
+  const readers = new Readers({ ...context, local: near, usage: usageOf(partitions) });
   const watches = new Watches(ring, runtime, partitions, budget);
   const buffersBytes = budget.sizeBytesMax;
   const saved = persistence?.replicas;
@@ -132,29 +130,18 @@ function certificateWatchOf(options: CacheNodeOptions): CertificateWatch {
   });
 }
 
-function usageOf(partitions: Partitions, ring: Ring): ReadersOptions["usage"] {
+function usageOf(partitions: Partitions): ReadersOptions["usage"] {
   return {
     cached: (hash) => partitions.remoteReads.cached(hash),
     used: partitions.markUsed,
-    hintOf(key) {
-      const partition = ring.partitionFor(key);
-      return { partition, hash: partitions.find(partition)?.data.store.hash(keyOf(key)) ?? 0 };
-    },
   };
 }
 
 function limitBuffers({ budget, ring, router, stores, watches }: NodeParts): void {
   const { room, extension } = router;
-  const isEnabled = (): boolean => supports(ring.featureLevel, Feature.flowControl);
-  const transitBytes = (): number => {
+  budget.includeTransit(() => {
     const { queuedBytes, receivingBytes } = ring.peers.stats();
     return queuedBytes + receivingBytes;
-  };
-  budget.includeTransit(() => (isEnabled() ? transitBytes() : 0));
-  budget.include({
-    get heldBytes() {
-      return isEnabled() ? 0 : transitBytes();
-    },
   });
   budget.include({
     get heldBytes() {
@@ -162,7 +149,6 @@ function limitBuffers({ budget, ring, router, stores, watches }: NodeParts): voi
     },
   });
   ring.peers.controlFlow({
-    isEnabled,
     requestKinds: [PeerKind.command],
     replyKinds: [PeerKind.command, PeerKind.operations],
     requests: budget.peers,

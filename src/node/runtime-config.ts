@@ -5,7 +5,6 @@
 import { isDeepStrictEqual } from "node:util";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, raceTimeout, sleep } from "../base/runtime.ts";
-import { Feature, supports } from "../config/features.ts";
 import { nodesOf, poll } from "../reports/poll.ts";
 import type { Overrides } from "../ring/partition-map/partition-map.ts";
 import type { Ring } from "../ring/ring.ts";
@@ -92,7 +91,7 @@ export class RuntimeConfig {
   }
 
   /**
-   * Resolves when the settings are in force on all reachable nodes. Throws UPGRADE_INCOMPLETE, and DEADLINE_EXCEEDED if the
+   * Resolves when the settings are in force on all reachable nodes. Throws DEADLINE_EXCEEDED if the
    * coordination store doesn't confirm them.
    */
   async set(settings: Settings): Promise<void> {
@@ -105,10 +104,6 @@ export class RuntimeConfig {
 
   async #publish(changes: ClusterSettings): Promise<void> {
     const { ring, runtime } = this.#options;
-    if (!supports(ring.featureLevel, Feature.configOverrides)) {
-      const why = "older nodes may still be members and would ignore this setting: see `ringcache upgrade`";
-      throw new RingcacheError("UPGRADE_INCOMPLETE", why);
-    }
     let isLate = false;
     // Publish even if nothing seems to change: only a successful write proves that this node's map is the
     // latest.

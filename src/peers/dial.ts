@@ -10,7 +10,7 @@ import {
   FrameDecoder,
   type FrameHandler,
   FrameType,
-  frameSizeBytesMaxOf,
+  frameSizeBytesMax,
   handshakeFrameSizeBytesMax,
   isAnswer,
 } from "./framing/frames.ts";
@@ -57,8 +57,6 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   readonly #secret: KeyObject;
   /** The hello message as sent, kept because the welcome's MAC covers it. */
   readonly #hello: Buffer;
-  /** The negotiated protocol version; 0 until the connection is open. */
-  version = 0;
   /** A process accepted the connection, and closed it during the handshake. */
   wasRejected = false;
   /** The other machine has accepted the connection. */
@@ -208,19 +206,16 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
       this.#finish("replaced", new Error(`${id} (${incarnation}) answers there`));
       return;
     }
-    const version = commonVersion(protocols, welcome.protocols);
-    if (version === undefined) {
+    if (commonVersion(protocols, welcome.protocols) === undefined) {
       const theirs = `peer protocol versions ${welcome.protocols.join(" to ")}`;
       this.#finish("lost", new Error(`${id} speaks ${theirs}, this node ${protocols.join(" to ")}`));
       return;
     }
-    this.version = version;
     this.writer.write(FrameType.proof, 0, 0, encodeProof(this.#secret, this.#hello, payload));
     this.#open = true;
     this.#requests.start();
     this.#timeout.cancel();
-    this.writer.sizeBytesMax = frameSizeBytesMaxOf(version);
-    this.#decoder.sizeBytesMax = this.writer.sizeBytesMax;
+    this.#decoder.sizeBytesMax = frameSizeBytesMax;
     this.#owner.opened();
   }
 

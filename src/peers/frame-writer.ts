@@ -52,8 +52,6 @@ interface Large {
  * frames overtake them, except for requests of ordered kinds.
  */
 export class FrameWriter {
-  /** The largest frame that the peer accepts. Larger payloads are sent in parts. */
-  sizeBytesMax: number = frameSizeBytesMax;
   /** Called at the end of a tick that has something to send. Frames that it writes join the same socket write. */
   beforeSend: (() => void) | undefined;
   /** Holds large payloads until the peer has memory for them. Undefined without flow control. */
@@ -270,7 +268,7 @@ export class FrameWriter {
     const large = this.#large[0]!;
     const { type, kind, callId, payload, sentBytes } = large;
     const parts: Buffer[] = [];
-    const isWhole = frameSizeBytes(payload.length) <= this.sizeBytesMax;
+    const isWhole = frameSizeBytes(payload.length) <= frameSizeBytesMax;
     if (isWhole) parts.push(encodeFrame(type, kind, callId, payload));
     else {
       if (sentBytes === 0) parts.push(encodeAnnouncement(type, kind, callId, payload.length));

@@ -61,21 +61,6 @@ describe("handshake", () => {
   });
 
   // As ringcache 0.1.0 sent them, with nonces of 32 random bytes.
-  it("accepts the hello and welcome of the first releases as protocol version 2", () => {
-    const old = {
-      hello:
-        "02017001610131016201320909090909090909090909090909090909090909090909090909090909090909" +
-        "27ba36216bfc1e6318face08ef716ed26598dfb780f1a40ebcde79361c29e04c",
-      welcome:
-        "016201320808080808080808080808080808080808080808080808080808080808080808" +
-        "dc32a930abc76233029e9b5d56aba8c1c531902eaa0a67a47c11205e94999f2c",
-    };
-    const oldHello = Buffer.from(old.hello, "hex");
-    const first = { protocols: [2, 2] };
-    expect(decodeHello(secret, "p", oldHello)).toEqual({ clusterName: "p", from: a, to: b, ...first });
-    expect(decodeWelcome(secret, Buffer.from(old.welcome, "hex"), oldHello)).toEqual({ from: b, ...first });
-  });
-
   it("finds the highest version that both speak", () => {
     expect(commonVersion([2, 3], [2, 2])).toBe(2);
     expect(commonVersion([2, 5], [3, 4])).toBe(4);

@@ -12,12 +12,11 @@
  * both nonces and both identities. A replayed hello only gets a welcome, because the proof requires the
  * secret.
  *
- * The supported protocol versions are embedded in the nonces. The first releases, which support only version
- * 2, treat those bytes as random, so every release can parse the handshake of every other.
+ * The supported protocol versions are embedded in the nonces.
  */
 import { createHmac, type KeyObject, timingSafeEqual } from "node:crypto";
 import { RingcacheError } from "../base/errors.ts";
-import { firstReleases, type Protocols } from "../config/release.ts";
+import type { Protocols } from "../config/release.ts";
 import type { PeerIdentity } from "./messages.ts";
 
 /** The version of the handshake format, which is independent of the protocol version. */
@@ -61,8 +60,7 @@ function nonceOf(random: Uint8Array, [lowest, highest]: Protocols): Buffer {
 
 function protocolsIn(nonce: Buffer): Protocols {
   const at = randomBytes + versionsMark.length;
-  const isMarked = nonce.subarray(randomBytes, at).equals(versionsMark);
-  return isMarked ? [nonce[at]!, nonce[at + 1]!] : firstReleases.protocols;
+  return [nonce[at]!, nonce[at + 1]!];
 }
 
 /** The highest version that both speak; undefined if there is none. */

@@ -13,7 +13,7 @@ import {
   FrameDecoder,
   type FrameHandler,
   FrameType,
-  frameSizeBytesMaxOf,
+  frameSizeBytesMax,
   handshakeFrameSizeBytesMax,
   isAnswer,
 } from "./framing/frames.ts";
@@ -203,16 +203,14 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
       throw new RingcacheError("FRAME_INVALID", "invalid proof of identity");
     }
     protections.check(from, this.#stream);
-    const version = commonVersion(ours, protocols);
-    if (version === undefined) {
+    if (commonVersion(ours, protocols) === undefined) {
       throw new RingcacheError("FRAME_INVALID", "no common protocol version");
     }
     this.#requests = new Requests(this.#context, from, this);
     this.#requests.start();
     this.#gate = new RequestGate(this.#context, this.#requests, () => this.destroy());
     this.#timeout.cancel();
-    this.writer.sizeBytesMax = frameSizeBytesMaxOf(version);
-    this.#decoder.sizeBytesMax = this.writer.sizeBytesMax;
+    this.#decoder.sizeBytesMax = frameSizeBytesMax;
     this.#owner.authenticated(this);
   }
 

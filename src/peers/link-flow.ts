@@ -32,7 +32,7 @@ export class LinkFlow {
     this.#control = control;
     this.#writer = writer;
     const offers = (notice: number, kinds: readonly number[]): Offers =>
-      new Offers(notice, (kind) => kinds.includes(kind) && control.isEnabled(), writer.enqueue.bind(writer));
+      new Offers(notice, (kind) => kinds.includes(kind), writer.enqueue.bind(writer));
     this.#requestOffers = offers(FlowNotice.requestOffer, control.requestKinds);
     this.#replyOffers = offers(FlowNotice.replyOffer, control.replyKinds);
     writer.offers = { requests: this.#requestOffers, replies: this.#replyOffers };
@@ -82,7 +82,7 @@ export class LinkFlow {
   /** A call of the peer has been waiting since `sinceMs` on the monotonic clock, by default now. Returns that time. */
   reportDelay(sinceMs: number = this.#runtime.monotonicMs()): number {
     const nowMs = this.#runtime.monotonicMs();
-    if (nowMs - Math.max(sinceMs, this.#reportedAtMs) >= delayMs && this.#control.isEnabled()) {
+    if (nowMs - Math.max(sinceMs, this.#reportedAtMs) >= delayMs) {
       this.#reportedAtMs = nowMs;
       this.#notify(FlowNotice.delay, 0);
     }

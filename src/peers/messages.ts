@@ -54,7 +54,7 @@ export interface DirectRequest extends IncomingRequest {
 export type RequestHandler<R extends IncomingRequest = IncomingRequest> = (request: R) => void;
 
 /**
- * Notices are small messages without a reply, for peers that speak protocol version 4. They piggyback on
+ * Notices are small messages without a reply. They piggyback on
  * other socket writes, never cause one, and may be lost. Each source is polled whenever something is sent to
  * a peer.
  */

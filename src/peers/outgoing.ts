@@ -11,7 +11,7 @@ import { type Carrier, type CarrierUser, deliverAnswer, failSoon, unexpectedFram
 import type { LinkContext } from "./context.ts";
 import { Dial, type DialEnd, type DialOwner } from "./dial.ts";
 import type { FrameWriter } from "./frame-writer.ts";
-import { FrameType, unsendableError } from "./framing/frames.ts";
+import { FrameType, oversizeError } from "./framing/frames.ts";
 import type { CallHandler, PeerAddress } from "./messages.ts";
 import { type EndedCall, notWritten, PendingCalls } from "./pending.ts";
 import { WaitingCalls } from "./waiting-calls.ts";
@@ -136,7 +136,11 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   ): void {
     const { runtime, queuedBytesMax, flowControl } = this.#context;
     const writer = this.#holding === undefined ? this.#writer : undefined;
-    if (this.#failIfUnsendable(kind, payload, handler)) return;
+    const oversize = oversizeError(payload.length);
+    if (oversize !== undefined) {
+      failSoon(this.#context, handler, oversize);
+      return;
+    }
     const offers = writer?.offers?.requests;
     const isOffered = offers?.covers(kind, payload.length) === true;
     if (
@@ -151,7 +155,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
       this.#tickBatch = writer?.batches ?? -1;
       this.#context.silence.beforeCalls();
     }
-    const mayWait = flowControl?.replyKinds.includes(kind) === true && flowControl.isEnabled();
+    const mayWait = flowControl?.replyKinds.includes(kind) === true;
     const deadlineMs = this.#tickMs + timeoutMs + (mayWait ? grantWaitMsMax : 0);
     const frame = writer === undefined ? notWritten : writer.framesWritten + 1;
     const callId = this.#pending.add(handler, deadlineMs, frame);
@@ -293,7 +297,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.#pending = now;
     for (const { callId, kind, payload } of this.#queue.takeAll()) {
       const call = before.withdraw(callId);
-      if (call === undefined || this.#failIfUnsendable(kind, payload, call.handler)) continue;
+      if (call === undefined) continue;
       const id = now.add(call.handler, call.deadlineMs, writer.framesWritten + 1);
       if (id < 0) this.#full(call.handler);
       else writer.write(FrameType.request, kind, id, payload);
@@ -374,13 +378,6 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     } catch (error) {
       this.#internalError(error);
     }
-  }
-
-  /** Fails the call and returns true if the request is too large or the peer doesn't support it. */
-  #failIfUnsendable(kind: number, payload: Uint8Array, handler: CallHandler): boolean {
-    const why = unsendableError(this.peer.id, this.#dial?.version ?? 0, kind, payload.length);
-    if (why !== undefined) failSoon(this.#context, handler, why);
-    return why !== undefined;
   }
 
   #overloaded(handler: CallHandler, why: string): void {

@@ -350,20 +350,6 @@ describe.each([
     expect([events, peers.stats().inFlightIncoming]).toEqual([["up"], 0]);
   });
 
-  it("never sends a newer request kind to a version 2 peer, whether called before or after the link opens", async () => {
-    const transport = transportOf();
-    const { peers, address } = await listening(b, { transport, protocols: [2, 2] });
-    let requests = 0;
-    peers.handle(77, () => requests++);
-    const from = make(a, { transport });
-    for (let i = 0; i < 2; i++) {
-      const error = await failure(from, address, 77);
-      expect([error.code, error.outcome]).toEqual(["METHOD_UNKNOWN", "none"]);
-      await from.requestPromise(address, echo, Buffer.alloc(1), 10_000);
-    }
-    expect(requests).toBe(0);
-  });
-
   it("opens no link without a common protocol version, and reports both version ranges", async () => {
     const transport = transportOf();
     const { address } = await listening(b, { transport, protocols: [4, 5] });

@@ -6,7 +6,7 @@ import { RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
 import { type Carrier, type CarrierUser, failSoon } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
-import { FrameType, unsendableError } from "./framing/frames.ts";
+import { FrameType, oversizeError } from "./framing/frames.ts";
 import type { CallHandler, PeerAddress, PeerIdentity } from "./messages.ts";
 import type { EndedCall } from "./pending.ts";
 
@@ -78,10 +78,10 @@ class ReturnLink implements CarrierUser {
   }
 
   call(kind: number, payload: Uint8Array, timeoutMs: number, handler: CallHandler): void {
-    const { runtime, protocols, inFlightCallsMax, queuedBytesMax } = this.#context;
+    const { runtime, inFlightCallsMax, queuedBytesMax } = this.#context;
     const { calls, writer } = this.#carrier;
     const { id } = this.#peer;
-    const why = unsendableError(id, protocols[1], kind, payload.length);
+    const why = oversizeError(payload.length);
     if (why !== undefined) {
       failSoon(this.#context, handler, why);
       return;

@@ -6,20 +6,12 @@
 import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, sleep } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
-import { Feature, supports } from "../config/features.ts";
 import type { PeerIdentity } from "../peers/messages.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { StoreHealth } from "./health/store-health.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
-import {
-  aboutOf,
-  featureLevelOf,
-  holds,
-  isHeldBy,
-  livingMembers,
-  type Member,
-} from "./partition-map/partition-map.ts";
+import { aboutOf, holds, isHeldBy, livingMembers, type Member } from "./partition-map/partition-map.ts";
 import { isOnStandby } from "./partition-map/standby.ts";
 import type { HandBack } from "./recovery/hand-back.ts";
 import { PeerKind } from "./rpc/peer-kinds.ts";
@@ -68,10 +60,9 @@ export class DepartureOutage {
    * answer `leaving`, so that no two members rely on each other.
    */
   async watch(hasEnded: () => boolean): Promise<void> {
-    const { config, mapStore, membership, runtime, store } = this.#options;
+    const { config, membership, runtime, store } = this.#options;
     for (; !hasEnded(); await sleep(runtime, askEveryMs)) {
       if (membership.leaseHolds && store.outage === "") continue;
-      if (!supports(featureLevelOf(mapStore.map), Feature.leaveNotices)) continue;
       const staying = await this.#askMembers();
       const isDue = this.isCutOff && membership.leaseAgeMs >= config.drainTimeoutMs * outageShareMax;
       if (isDue && !this.#couldSaveEntries(staying))

@@ -1,13 +1,12 @@
 /** What a departing node does for its application: it lets calls end, and runs the last `onRelease` within a deadline. */
 import type { RingcacheError } from "../base/errors.ts";
 import { type Runtime, settledWithin } from "../base/runtime.ts";
-import { Feature, supports } from "../config/features.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { CallDrain } from "./ownership/call-drain.ts";
 import { unsavedError } from "./ownership/closing.ts";
 import type { Hooks } from "./ownership/hooks.ts";
 import type { Ownership } from "./ownership/ownership.ts";
-import { aboutOf, livingMembers } from "./partition-map/partition-map.ts";
+import { livingMembers } from "./partition-map/partition-map.ts";
 import type { CallRing, Calls } from "./rpc/calls.ts";
 
 /** The least time for the last `onRelease`, even if the handover has used up `drainTimeoutMs`. */
@@ -81,9 +80,7 @@ export class LastRelease {
   async awaitCallers(): Promise<void> {
     const { calls, localData, ring } = this.#options;
     if (localData.isAttached || ring.isClient || !ring.hasOthers) return;
-    const others = [...livingMembers(ring.map), ...ring.clients].filter(
-      (node) => node.id !== ring.nodeId && supports(aboutOf(node).level, Feature.hookStatus),
-    );
+    const others = [...livingMembers(ring.map), ...ring.clients].filter((node) => node.id !== ring.nodeId);
     await Promise.allSettled(
       others.map(({ id }) => calls.call(id, awaitMapMethod, ring.map.epoch, awaitMapMs)),
     );

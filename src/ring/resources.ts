@@ -2,8 +2,9 @@
  * The resources that a ring needs: its buckets, the cluster settings, the open peer port and this node's member entry.
  */
 
+import type { NodeConfig } from "../config/config.ts";
 import { type About, type NodeKind, thisRelease } from "../config/release.ts";
-import type { Bucket, BucketOptions } from "../coordination/coordination.ts";
+import type { Bucket, Coordination } from "../coordination/coordination.ts";
 import { Peers } from "../peers/peers.ts";
 import { requireReachable } from "./advertise.ts";
 import { coordinatorKey } from "./coordinator/leader-election.ts";
@@ -24,6 +25,10 @@ export interface RingResources {
   readonly self: Member;
 }
 
+export function openMembers(coordination: Coordination, { platform, leaseMs }: NodeConfig): Promise<Bucket> {
+  return coordination.openBucket(`${platform}-members`, { leaseMs, isRenewal: isRenewalOf });
+}
+
 /**
  * Opens the buckets and the peer port. Throws PARTITIONS_MISMATCH, PORT_UNUSABLE, COORDINATION_REFUSED,
  * DEADLINE_EXCEEDED or CLOSED, and then leaves nothing open.
@@ -35,14 +40,15 @@ export async function openResources(
 ): Promise<RingResources> {
   const { config, coordination, runtime, transport, log } = options;
   const { platform: clusterName, partitions } = config;
-  const open = (name: string, bucketOptions?: BucketOptions): Promise<Bucket> =>
-    startup.until(`the bucket ${name}`, () => coordination.openBucket(name, bucketOptions));
-  const { leaseMs } = config;
-  const members = await open(`${clusterName}-members`, { leaseMs, isRenewal: isRenewalOf });
-  const bucket = await open(`${clusterName}-ring`, {
-    volatileKeys: [coordinatorKey],
-    isRenewal: isRenewalOf,
-  });
+  const members = await startup.until(`the bucket ${clusterName}-members`, () =>
+    openMembers(coordination, config),
+  );
+  const bucket = await startup.until(`the bucket ${clusterName}-ring`, () =>
+    coordination.openBucket(`${clusterName}-ring`, {
+      volatileKeys: [coordinatorKey],
+      isRenewal: isRenewalOf,
+    }),
+  );
   const isClient = config.role === "client";
   const settings = await startup.until(isClient ? "a member" : "the settings", () =>
     isClient

@@ -20,6 +20,13 @@ import { mayStartWithoutCache } from "./decisions/readiness.ts";
 import { Departure } from "./departure.ts";
 import type { Relay } from "./health/relay.ts";
 import { LastRelease } from "./last-release.ts";
+import {
+  fenceOlderNodes,
+  hasOutdatedLevel,
+  type LevelGateOptions,
+  olderNodesStep,
+  raiseOutdatedLevel,
+} from "./level-gate.ts";
 import { nextIncarnation } from "./membership/incarnation.ts";
 import type { Membership } from "./membership/membership.ts";
 import { requireSameKind } from "./membership/node-kind.ts";
@@ -46,6 +53,7 @@ import {
 } from "./partition-map/partition-map.ts";
 import { releasedMapOf, type Table } from "./partition-map/released-map.ts";
 import { partitionOf, slotOf } from "./partition-map/slots.ts";
+import { isTooOld } from "./partition-map/upgrade.ts";
 import { waitUntil } from "./partition-map/wait.ts";
 import { HandBack } from "./recovery/hand-back.ts";
 import { LocalData } from "./recovery/local-data.ts";
@@ -322,12 +330,14 @@ export class Ring extends RingEmitter {
     // Load the member records and the map in parallel. A failure surfaces later, where the records are awaited.
     this.#membership.startWatch(this.#services.facts).catch(() => undefined);
     await passStartGate(this.#mapStore, { ...options, saved: options.disk });
-    const hasMembers = (): boolean => livingMembers(this.map).length > 0;
+    const { self } = this.#membership;
+    await this.#passLevelGate(fenceOlderNodes);
+    const hasMembers = (): boolean => livingMembers(this.map).some((member) => !isTooOld(member));
     if (this.isClient)
       await startup.within("a member", this.#waitFor(hasMembers, startTimeoutMs, "a member"));
-    const { self } = this.#membership;
-    requireCompatible(this.map, self, this.config.role);
+    requireCompatible(this.map, self);
     await startup.within("the members", requireSameKind(this, self));
+    await this.#passLevelGate(raiseOutdatedLevel);
     await this.#services.register(startup);
     await startup.within("the coordinator record", this.#coordinator.start());
     const admission = (isDecided: () => boolean): Promise<void> =>
@@ -338,10 +348,17 @@ export class Ring extends RingEmitter {
     await this.#services.admission.succession.loopback.during(
       admission(() => this.isMember || kindMismatchOf(livingMembers(this.map), self) !== ""),
     );
-    if (this.isMember) return;
     // A node of the other kind may have founded the cluster meanwhile.
-    await startup.within("the members", requireSameKind(this, self));
+    if (!this.isMember) await startup.within("the members", requireSameKind(this, self));
     await admission(() => this.isMember);
+    // The map may have been restored meanwhile, or founded by an older node.
+    await this.#passLevelGate(raiseOutdatedLevel);
+  }
+
+  async #passLevelGate(step: (options: LevelGateOptions) => Promise<void>): Promise<void> {
+    if (!hasOutdatedLevel(this.map)) return;
+    const options = { ...this.#options, members: this.#membership.bucket, mapStore: this.#mapStore };
+    await options.startup.until(olderNodesStep, () => step(options).then(() => true));
   }
 
   /**
@@ -500,8 +517,7 @@ export class Ring extends RingEmitter {
   }
 
   /**
-   * The feature level that every member supports. Nothing from a higher level is sent or stored. See
-   * `config/features.ts`. @public
+   * The feature level that every member supports. Nothing from a higher level is sent or stored. @public
    */
   get featureLevel(): number {
     return featureLevelOf(this.map);

@@ -7,9 +7,11 @@ import { clusterFlags } from "../coordination/cluster-flags.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import type { Log } from "../telemetry/log.ts";
 import { type Conflict, decideStart } from "./decisions/start.ts";
+import { fenceOlderNodes, hasOutdatedLevel, olderNodesStep } from "./level-gate.ts";
 import type { SavedState } from "./partition-map/disks.ts";
 import { MapStore } from "./partition-map/map-store.ts";
 import { readSettings } from "./partition-map/settings.ts";
+import { openMembers } from "./resources.ts";
 import type { Startup } from "./startup.ts";
 
 const pollMs = 100;
@@ -28,7 +30,7 @@ export interface StartGateOptions {
   readonly saved: SavedState | undefined;
 }
 
-/** Runs {@link passStartGate} before the data folder is opened, so that a refused start leaves the folder unchanged. */
+/** Checks the store before the data folder is opened, so that a refused start leaves the folder unchanged. */
 export async function precheckStart(options: StartGateOptions): Promise<void> {
   const { config, coordination, runtime, log, startup, saved } = options;
   if (saved?.map === undefined) return;
@@ -41,6 +43,11 @@ export async function precheckStart(options: StartGateOptions): Promise<void> {
   const mapStore = new MapStore({ bucket, partitions, runtime, log, writer: "" });
   try {
     await passStartGate(mapStore, options);
+    if (!hasOutdatedLevel(mapStore.map) || mapStore.isRestoring) return;
+    await startup.until(olderNodesStep, async () => {
+      await fenceOlderNodes({ ...options, mapStore, members: await openMembers(coordination, config) });
+      return true;
+    });
   } finally {
     mapStore.close();
   }

@@ -8,7 +8,7 @@
  * - u48 `idleMs`, u48 `endsAtMs` and u48 `writtenAt`
  * - u32 `plainBytes`
  * - u8 tag count, then each tag's u8 length and bytes
- * - u48 `writtenSince` and u48 `writtenAt`, with `Feature.backedCaches`
+ * - u48 `writtenSince` and u48 `writtenAt`, of an unsaved entry
  *
  * Fields added by later releases follow, and are skipped.
  */
@@ -29,11 +29,11 @@ export const Flag = {
   nothing: 0x2000_0000,
   /** A part of a large collection: scans and counts leave it out, and it is never evicted alone. */
   fragment: 0x4000_0000,
-  /** It is never evicted, and counts against the exempt share: see `exemptions.ts`. Needs `Feature.exemptEntries`. */
+  /** It is never evicted, and counts against the exempt share: see `exemptions.ts`. */
   exempt: 0x8000_0000,
   /**
    * Both `pinned` and `exempt`, because no bit is free: a rate-limit counter, which is evicted only to enforce the
-   * counter share. Needs `Feature.counterEntries`. An earlier release that restores one from a backup keeps it until it expires.
+   * counter share.
    */
   counter: 0x9000_0000,
 } as const;

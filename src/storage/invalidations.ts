@@ -20,7 +20,7 @@ export const Invalidation = {
   expireTag: 2,
   /** Removes entries with the key prefix, or all entries if it is empty. */
   clear: 3,
-  /** Removes the entries of one database, named by one byte. Needs `Feature.databases`. */
+  /** Removes the entries of one database, named by one byte. */
   clearDatabase: 4,
   /** Like `clear` in database 0, but keeps exempt entries, counters and locks: see `cached-clear.ts`. */
   clearCached: 5,

@@ -322,7 +322,7 @@ export const logEvents = {
     level: "warn",
     fields: { member: "node id" },
     meaning:
-      "A member doesn't answer probes through NATS: it runs an older release, may not subscribe to `ringcache.here.>` on a NATS server, or is behind a PostgreSQL transaction pooler. A crash is detected only when its lease expires.",
+      "A member doesn't answer probes through NATS: it may not subscribe to `ringcache.here.>` on a NATS server, or is behind a PostgreSQL transaction pooler. A crash is detected only when its lease expires.",
   },
   unreachable: {
     level: "warn",
@@ -443,7 +443,7 @@ export const logEvents = {
   "feature-level": {
     level: "info",
     fields: { level: "new feature level", before: "previous feature level" },
-    meaning: "The feature level was raised, so older releases can no longer join. Logged by the coordinator.",
+    meaning: "The feature level was raised, so older releases can no longer join.",
   },
   "config-overridden": {
     level: "info",

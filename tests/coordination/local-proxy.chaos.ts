@@ -2,7 +2,6 @@
 import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { afterAll, afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
-import { programOf, releases } from "../releases/releases.ts";
 import { Network, whyNoNetwork } from "../support/chaos/network.ts";
 import { Cluster, type NodeProcess, Program, settled } from "../support/processes/node-process.ts";
 import { beforeAllWith } from "../support/requirements.ts";
@@ -75,17 +74,6 @@ async function expectRefusal(node: NodeProcess, wrong: string): Promise<void> {
 test("behind proxies, nodes advertise the address that PostgreSQL sees", async () => {
   await startProxies(network.gateway, server.port);
   await expectOneCache(spawn("a"), spawn("b"));
-});
-
-test("behind a proxy, a node joins one of 0.4.0 that advertises loopback on the same machine", async () => {
-  await startProxies(network.gateway, server.port);
-  const old = cluster.spawn("a1", {
-    http: `${network.address("a")}:0`,
-    args: ["--insecure"],
-    launcher: network.launcher("a"),
-    script: programOf(releases[3].commit),
-  });
-  await expectOneCache(await old.serving(), spawn("a2"));
 });
 
 test("behind a proxy, a node in protected mode still sends Redis Cluster clients to loopback", async () => {

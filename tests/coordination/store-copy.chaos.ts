@@ -125,24 +125,6 @@ test("a database restored from pg_dump starts a cache of its own", async () => {
   expect(await production.run("return cache.get('key:0')")).toBe(0);
 });
 
-test("a 0.4.0 client on a copy can neither read nor write the entries of this release", async () => {
-  const { url, copy } = await stores.folder();
-  const cluster = processes(url);
-  const script = programOf("d10a94fb");
-  // The cluster keeps the feature level of its founder.
-  const founder = await cluster.spawn("founder", { script }).serving();
-  const production = await cluster.start("node-1");
-  await founder.terminate();
-  await settled([production]);
-  await production.http.set("key", "kept");
-  const args = ["--role", "client", "--request-deadline", "2s"];
-  const staging = await cluster.spawn("staging", { nats: await copy(), script, args }).serving();
-  expect((await staging.http.get("key")).status).toBe(503);
-  expect((await staging.http.set("key", "staging")).status).toBe(503);
-  expect((await production.http.get("key")).body).toMatchObject({ value: "kept" });
-  await production.logged("peer-unknown");
-});
-
 test("servers on a copy of a 0.4.0 cluster's store refuse to start, although its members would serve them", async () => {
   const { url, copy } = await stores.folder();
   const cluster = processes(url);

@@ -1,6 +1,5 @@
 /** How long a node that is told to stop waits for a coordination store that is down. */
 import { expect, test } from "vitest";
-import { thisRelease } from "../../src/config/release.ts";
 import { type App, type AppOptions, Fleet } from "../simulation/fleet.ts";
 
 async function found(options?: AppOptions, seed = 1, size = 3) {
@@ -166,15 +165,4 @@ test("a leaving node doesn't rely on a member that is stopping with its disk dur
   });
   await fleet.sim.settle(stopped, 20_000);
   expect(await fleet.read(apps[2]!)).toEqual(["kept"]);
-});
-
-test("below feature level 8, a node waits for the whole drain timeout, and names the store", async () => {
-  const { fleet, apps } = await found({ about: { ...thisRelease, level: 7 } });
-  await fleet.outage(apps, async () => {
-    const drained = apps[0]!.node!.drain();
-    await fleet.wait(59_000);
-    expect(apps[0]!.events).not.toContain("drain-incomplete");
-    await fleet.sim.settle(drained, 10_000);
-  });
-  expect(fleet.sim.lines.join("\n")).toMatch(/drain-incomplete.*waited 60000 ms.*is unreachable/);
 });

@@ -1,6 +1,5 @@
 /** Workers with disks stop first, and a job without one stops last. */
 import { expect, test } from "vitest";
-import { thisRelease } from "../../src/config/release.ts";
 import { Code } from "../../src/engine/keyspace/operation.ts";
 import type { Cache } from "../../src/library/cache.ts";
 import { Type } from "../../src/storage/extension.ts";
@@ -148,11 +147,10 @@ test("a deleted session stays gone wherever the returning worker is killed", asy
   }
 });
 
-test.each(["is killed", "deletes more than a summary can tell", "is of an earlier release"])(
+test.each(["is killed", "deletes more than a summary can tell"])(
   "the disk's entries go to the attic if the job %s",
   async (how) => {
-    const isEarlier = how === "is of an earlier release";
-    const app = await Application.run(1, 1, isEarlier ? { about: { ...thisRelease, level: 5 } } : {});
+    const app = await Application.run();
     const many = Array.from({ length: how.startsWith("deletes") ? 20_000 : 1 }, (_, i) => `other:${i}`);
     await app.inJob((cache) => Promise.all(many.map((key) => cache.set(key, "v"))));
     await app.stop(app.workers);

@@ -4,61 +4,44 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { Cluster, Program, settled } from "../support/processes/node-process.ts";
 import { startNatsServer } from "../support/servers/nats.ts";
-import { programOf, releases } from "./releases.ts";
+import { lastRelease, programOf } from "./releases.ts";
 
-test.each(releases.filter(({ level }) => level >= 2))(
-  "data folders of $version survive an upgrade, a rollback and a crash at the new level, with empty attics",
-  async ({ commit, level }) => {
-    const old = programOf(commit);
-    const folder = mkdtempSync(join(tmpdir(), "ringcache-upgrade-"));
-    const nats = await startNatsServer();
-    const cluster = new Cluster(nats.url, ["--partitions", "16"]);
-    onTestFinished(async () => {
-      await cluster.end();
-      await nats.stop();
-      rmSync(folder, { recursive: true });
-    });
-    const start = (id: string, script?: string) =>
-      cluster.spawn(id, { script, args: ["--data", join(folder, id)] }).serving();
-    const ids = ["node-1", "node-2", "node-3"];
-    const keys = Array.from({ length: 200 }, (_, i) => `key:${i}`);
-    let nodes = await Promise.all(ids.map((id) => start(id, old)));
-    let value: string | undefined;
-    const checkAndOverwrite = async (next: string) => {
-      await settled(nodes);
-      const answers = await Promise.all(keys.map((key) => nodes[0]!.http.get(key)));
-      expect(new Set(answers.map(({ body }) => (body as { value?: string }).value))).toEqual(
-        new Set([value]),
-      );
-      value = next;
-      await Promise.all(keys.map((key) => nodes[1]!.http.set(key, next)));
-    };
-    await checkAndOverwrite("first");
-
-    const steps: [node: number, script?: string][] = [[0], [1], [0, old], [2], [0]];
-    for (const [step, [i, script]] of steps.entries()) {
-      await nodes[i]!.terminate();
-      nodes[i] = await start(ids[i]!, script);
-      await checkAndOverwrite(`step ${step}`);
-    }
-    const finish = new Program(["upgrade", "--finish", "--url", `http://127.0.0.1:${nodes[0]!.httpPort}`]);
-    expect((await finish.exited).code).toBe(0);
-    await checkAndOverwrite("new level");
-    const jsonFiles = () =>
-      ids.flatMap((id) => readdirSync(join(folder, id))).filter((name) => name.endsWith(".json"));
-    await expect.poll(jsonFiles).toEqual([]);
+test("data folders of the last release survive an upgrade, a rollback and a crash, with empty attics", async () => {
+  const old = programOf(lastRelease.commit);
+  const folder = mkdtempSync(join(tmpdir(), "ringcache-upgrade-"));
+  const nats = await startNatsServer();
+  const cluster = new Cluster(nats.url, ["--partitions", "16"]);
+  onTestFinished(async () => {
     await cluster.end();
-    // In another cluster, nothing but the folder can stop the earlier release.
-    const refused = cluster.spawn("node-1", {
-      script: old,
-      args: ["--data", join(folder, "node-1"), "--platform", "other"],
-    });
-    expect((await refused.exited).code).not.toBe(0);
-    expect(refused.stdout + refused.stderr).toContain(
-      level < 6 ? "has a journal, but no identity.json" : "belongs to node node-1 of cluster cache-platform",
-    );
-    nodes = await Promise.all(ids.map((id) => start(id)));
-    await checkAndOverwrite("last");
-    expect(ids.flatMap((id) => readdirSync(join(folder, id, "attic")))).toEqual([]);
-  },
-);
+    await nats.stop();
+    rmSync(folder, { recursive: true });
+  });
+  const start = (id: string, script?: string) =>
+    cluster.spawn(id, { script, args: ["--data", join(folder, id)] }).serving();
+  const ids = ["node-1", "node-2", "node-3"];
+  const keys = Array.from({ length: 200 }, (_, i) => `key:${i}`);
+  let nodes = await Promise.all(ids.map((id) => start(id, old)));
+  let value: string | undefined;
+  const checkAndOverwrite = async (next: string) => {
+    await settled(nodes);
+    const answers = await Promise.all(keys.map((key) => nodes[0]!.http.get(key)));
+    expect(new Set(answers.map(({ body }) => (body as { value?: string }).value))).toEqual(new Set([value]));
+    value = next;
+    await Promise.all(keys.map((key) => nodes[1]!.http.set(key, next)));
+  };
+  await checkAndOverwrite("first");
+
+  const steps: [node: number, script?: string][] = [[0], [1], [0, old], [2], [0]];
+  for (const [step, [i, script]] of steps.entries()) {
+    await nodes[i]!.terminate();
+    nodes[i] = await start(ids[i]!, script);
+    await checkAndOverwrite(`step ${step}`);
+  }
+  const finish = new Program(["upgrade", "--finish", "--url", `http://127.0.0.1:${nodes[0]!.httpPort}`]);
+  expect((await finish.exited).code).toBe(0);
+  await checkAndOverwrite("new level");
+  await cluster.end();
+  nodes = await Promise.all(ids.map((id) => start(id)));
+  await checkAndOverwrite("last");
+  expect(ids.flatMap((id) => readdirSync(join(folder, id, "attic")))).toEqual([]);
+});

@@ -2,11 +2,12 @@
  * Checks `tests/releases/compatibility/fixtures` against the releases themselves. To record a new release, add it to `releases.ts` and run this
  * file, and then `coordination.upgrade.ts` and `pool.upgrade.ts`, with `RECORD=<version>` in the environment.
  */
-import { cpSync, mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { cpSync } from "node:fs";
 import { join } from "node:path";
-import { onTestFinished, test } from "vitest";
+import { test } from "vitest";
 import { checkout, startDev } from "./compatibility/dev-cluster.ts";
+import { expectBacked, writeBacked } from "./compatibility/stored-backed.ts";
+import { archive, temporaryFolder } from "./compatibility/stored-cluster.ts";
 import { compressData, expectEntries, writeStoredFiles } from "./compatibility/stored-files.ts";
 import { folderOf, releases } from "./releases.ts";
 
@@ -14,8 +15,7 @@ const fixtures = join(checkout, "tests/releases/compatibility/fixtures");
 const withPersistence = releases.filter(({ level }) => level >= 2);
 
 test.each(withPersistence)("a data folder freshly written by $version opens", async ({ version, commit }) => {
-  const files = mkdtempSync(join(tmpdir(), "ringcache-stored-"));
-  onTestFinished(() => rmSync(files, { recursive: true, force: true }));
+  const files = temporaryFolder();
   await writeStoredFiles(folderOf(commit), files);
   if (process.env.RECORD === version) {
     cpSync(files, join(fixtures, version), { recursive: true });
@@ -23,3 +23,13 @@ test.each(withPersistence)("a data folder freshly written by $version opens", as
   }
   await expectEntries(await startDev(checkout, ["--data", join(files, "data")]));
 });
+
+test.each(releases.filter(({ level }) => level >= 9))(
+  "a backed cache freshly written by $version loses nothing",
+  async ({ version, commit }) => {
+    const home = temporaryFolder();
+    await writeBacked(folderOf(commit), home);
+    if (process.env.RECORD === version) archive(home, join(fixtures, version, "backed.json.gz"));
+    await expectBacked(home);
+  },
+);

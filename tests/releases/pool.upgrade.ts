@@ -2,7 +2,6 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test, vi } from "vitest";
-import { thisRelease } from "../../src/config/release.ts";
 import type { SharedProcess } from "../support/shared-process.ts";
 import { checkout, ringcache } from "./compatibility/dev-cluster.ts";
 import { archive, temporaryFolder } from "./compatibility/stored-cluster.ts";
@@ -15,7 +14,7 @@ import {
   startWorker,
   writePool,
 } from "./compatibility/stored-pool.ts";
-import { folderOf, releases } from "./releases.ts";
+import { folderOf, lastRelease, releases } from "./releases.ts";
 
 /** Each worker in turn overwrites a key that all have in their near caches. */
 async function expectInvalidations(workers: readonly SharedProcess[]): Promise<void> {
@@ -27,52 +26,53 @@ async function expectInvalidations(workers: readonly SharedProcess[]): Promise<v
   }
 }
 
-describe.each(releases.filter(({ level }) => level >= 5))(
-  "a pool of $version",
-  ({ version, level, commit }) => {
-    test("restarts from its data folder with more workers", async () => {
-      const home = temporaryFolder();
-      await writePool(folderOf(commit), home);
-      if (process.env.RECORD === version)
-        archive(home, join(checkout, "tests/releases/compatibility/fixtures", version, "pool.json.gz"));
-      await expectPool(level, home, 4);
-    });
-
-    test("keeps its entries and near caches through a reload, a rollback, kills and the upgrade", async () => {
-      const [home, old] = [temporaryFolder(), folderOf(commit)];
-      const workers = await startPool(home, 3, old);
-      await fillPool(workers[0]!);
-      const steps = [
-        { i: 0, signal: "SIGTERM", release: undefined },
-        { i: 0, signal: "SIGTERM", release: old },
-        { i: 0, signal: "SIGTERM", release: undefined },
-        { i: 1, signal: "SIGTERM", release: undefined },
-        { i: 2, signal: "SIGKILL", release: undefined },
-      ] as const;
-      for (const { i, signal, release } of steps) {
-        const replaced = workers[i]!;
-        workers[i] = await startWorker(home, release);
-        replaced.signal(signal);
-        await replaced.exited;
-        await expectPoolEntries(workers[i]);
-        await expectInvalidations(workers);
-      }
-      const finish = () =>
-        ringcache(checkout, ["upgrade", "--finish", "--coordination", join(home, "store")]);
-      await vi.waitFor(finish, 30_000);
-      await killPool(workers);
-      await expectPool(thisRelease.level, home, 2);
-    });
-
-    test("is rolled back with a folder that this release has added to it", async () => {
-      const [home, old] = [temporaryFolder(), folderOf(commit)];
-      const workers = [await startWorker(home, old), await startWorker(home)];
-      await fillPool(workers[0]!);
-      await killPool(workers);
-      expect(readdirSync(join(home, "data/worker-2"))).toEqual(
-        expect.arrayContaining(level < 6 ? ["identity.json", "table.json"] : ["identity.state", "map.state"]),
-      );
-      for (const worker of await startPool(home, 2, old)) await expectPoolEntries(worker);
-    });
+test.each(releases.filter(({ level }) => level >= 5))(
+  "a pool of $version restarts from its data folder with more workers",
+  async ({ version, commit }) => {
+    const home = temporaryFolder();
+    await writePool(folderOf(commit), home);
+    if (process.env.RECORD === version)
+      archive(home, join(checkout, "tests/releases/compatibility/fixtures", version, "pool.json.gz"));
+    await expectPool(home, 4);
   },
 );
+
+describe("a pool of the last release", () => {
+  const { commit } = lastRelease;
+
+  test("keeps its entries and near caches through a reload, a rollback, kills and the upgrade", async () => {
+    const [home, old] = [temporaryFolder(), folderOf(commit)];
+    const workers = await startPool(home, 3, old);
+    await fillPool(workers[0]!);
+    const steps = [
+      { i: 0, signal: "SIGTERM", release: undefined },
+      { i: 0, signal: "SIGTERM", release: old },
+      { i: 0, signal: "SIGTERM", release: undefined },
+      { i: 1, signal: "SIGTERM", release: undefined },
+      { i: 2, signal: "SIGKILL", release: undefined },
+    ] as const;
+    for (const { i, signal, release } of steps) {
+      const replaced = workers[i]!;
+      workers[i] = await startWorker(home, release);
+      replaced.signal(signal);
+      await replaced.exited;
+      await expectPoolEntries(workers[i]);
+      await expectInvalidations(workers);
+    }
+    const finish = () => ringcache(checkout, ["upgrade", "--finish", "--coordination", join(home, "store")]);
+    await vi.waitFor(finish, 30_000);
+    await killPool(workers);
+    await expectPool(home, 2);
+  });
+
+  test("is rolled back with a folder that this release has added to it", async () => {
+    const [home, old] = [temporaryFolder(), folderOf(commit)];
+    const workers = [await startWorker(home, old), await startWorker(home)];
+    await fillPool(workers[0]!);
+    await killPool(workers);
+    expect(readdirSync(join(home, "data/worker-2"))).toEqual(
+      expect.arrayContaining(["identity.state", "map.state"]),
+    );
+    for (const worker of await startPool(home, 2, old)) await expectPoolEntries(worker);
+  });
+});

@@ -1,17 +1,15 @@
-/** A `joinRing` program with hooks and calls, as it was written for 0.8.0, during its upgrade. */
+/** A `joinRing` program with hooks and calls, as it was written for the last release, during its upgrade. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
-import { createCache } from "../../src/index.ts";
-import { joinRing, type RingStats } from "../../src/ring/index.ts";
-import { silentLog } from "../../src/telemetry/log.ts";
+import type { RingStats } from "../../src/ring/index.ts";
 import { ringcache } from "../support/processes/deployment.ts";
 import { projectWith } from "../support/processes/development-project.ts";
 import { checkHooks, LibraryProcess } from "../support/processes/library-process.ts";
 import { nats } from "../support/servers/test-store.ts";
 import { installBuild, root } from "../support/upstream.ts";
-import { folderOf } from "./releases.ts";
+import { folderOf, lastRelease } from "./releases.ts";
 
 const nodes = ["a", "b", "c"];
 const partitions = 12;
@@ -45,8 +43,8 @@ async function expectCalls(caller: LibraryProcess, from: string): Promise<void> 
   expect(await broadcast("fail")).toMatchObject(nodes.map((node) => ({ node, ok: false })));
 }
 
-test("a ring's hooks keep their order, and its calls their results, through an upgrade from 0.8.0", async () => {
-  const released = folderOf("9beead67");
+test("a ring's hooks keep their order, and its calls their results, through an upgrade from the last release", async () => {
+  const released = folderOf(lastRelease.commit);
   const files = {
     "program.mjs": readFileSync(join(released, "tests/support/processes/library-child.mjs"), "utf8"),
   };
@@ -104,63 +102,4 @@ test("a ring's hooks keep their order, and its calls their results, through an u
   await during(Promise.resolve(expect.poll(finish).toMatchObject(finished)), running);
   for (const child of running) await child.do("close");
   expect([...checkHooks(hooksFile).values()]).toEqual(Array(partitions).fill("free"));
-});
-
-/** Starts the program of 0.8.0 as the founder of a cluster, which therefore has feature level 8. */
-async function releasedFounder(
-  kind: "ring" | "cache",
-): Promise<{ old: LibraryProcess; options: { coordination: string; partitions: number } }> {
-  const released = folderOf("9beead67");
-  const program = readFileSync(join(released, "tests/support/processes/library-child.mjs"), "utf8");
-  const project = projectWith(join(root, "node_modules"), { "program.mjs": program });
-  installBuild(project, released);
-  const store = await nats.start();
-  onTestFinished(() => store.stop());
-  const options = { coordination: store.url, partitions };
-  const old = new LibraryProcess({
-    kind,
-    options: { ...options, node: "old" },
-    script: join(project, "program.mjs"),
-  });
-  onTestFinished(async () => void (await old.kill()));
-  return { old: await old.ready(), options };
-}
-
-test("handlers serve this release's callers at feature level 8, and give a caller of 0.8.0 an error", async () => {
-  const { old, options } = await releasedFounder("ring");
-  const handlers = { key: (_: undefined, { key }: { key: string }) => key };
-  const member = await joinRing({ ...options, handlers });
-  const client = await joinRing({ ...options, role: "client" });
-  await expect.poll(() => member.ownedPartitions()).toHaveLength(partitions / 2);
-  const key = keys.find((one) => member.ownsKey(one))!;
-  expect([client.featureLevel, await client.callOwner(key, "key")]).toEqual([8, key]);
-  await expect(old.do("callOwner", key, "key")).rejects.toMatchObject({
-    code: "HANDLER_FAILED",
-    message: expect.stringContaining("from release 0.9.0 or later"),
-  });
-  await client.close();
-  await member.close();
-});
-
-test("onOwn stores no entries until the cluster has feature level 9", async () => {
-  const { old, options } = await releasedFounder("cache");
-  await old.do("close");
-  const codes = new Set<string>();
-  const cache = await createCache({
-    ...options,
-    log: silentLog,
-    whenHookFails: "retry",
-    onOwn: (_, { cache }) =>
-      cache.setMany(keys.map((key) => [key, 1])).catch((error) => {
-        codes.add(error.code);
-        throw error;
-      }),
-  });
-  await expect.poll(() => [...codes]).toEqual(["UPGRADE_INCOMPLETE"]);
-  expect(await ringcache("upgrade", "--finish", "--coordination", options.coordination)).toMatchObject({
-    code: 0,
-  });
-  await cache.node.whenReady();
-  expect((await cache.getMany(keys)).size).toBe(keys.length);
-  await cache.close();
 });

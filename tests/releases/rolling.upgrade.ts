@@ -1,104 +1,114 @@
-/** Upgrades a cluster from each earlier release, node by node under constant load, including a rollback. */
+/** Upgrades a cluster from the last release, node by node under constant load, including a rollback. */
 import { expect, test } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
 import type { Endpoint } from "../support/chaos/load.ts";
-import { onStage, type Stage } from "../support/chaos/stage.ts";
-import { eventually, type NodeProcess, Program, settled } from "../support/processes/node-process.ts";
-import { releasesOfTier } from "../support/tier.ts";
-import { fakeRelease, programOf, releases } from "./releases.ts";
+import { lightLoad, onStage, type Stage } from "../support/chaos/stage.ts";
+import { eventually, type NodeProcess, Program } from "../support/processes/node-process.ts";
+import { fakeRelease, lastRelease, programOf, releases } from "./releases.ts";
 
 /** Only distinguishes a hung partition from a busy machine. */
 const gapMsMax = 10_000;
 const readyMsMax = 40_000;
 
-test.each(releasesOfTier(releases))(
-  "a rolling upgrade from $version under load",
-  async ({ version, level, commit }) => {
-    const previousRelease = programOf(commit);
-    const options = { title: `from ${version}`, suite: "upgrade", gapMsMax, script: previousRelease };
-    await onStage(options, async (stage) => {
-      const [first, second, third] = stage.endpoints as [Endpoint, Endpoint, Endpoint];
-      await replace(stage, first);
-      // Kill an old node in the mixed cluster, so that replicas on one release take over from an owner on the
-      // other.
-      await stage.kill(second);
-      await begin(stage, second, previousRelease);
-      await replace(stage, second);
-      // Roll one node back, then upgrade it again.
-      await replace(stage, first, previousRelease);
-      await replace(stage, first);
-      expect((await ringcache(stage, "upgrade")).stdout).toMatch(
-        new RegExp(`^${version} +node-3\n${thisRelease.release} +node-\\d, node-\\d\n`),
-      );
-      const early = await ringcache(stage, "upgrade", "--finish");
-      expect([early.code, early.stderr]).toEqual([
-        1,
-        expect.stringContaining(`node-3 (ringcache ${version})`),
-      ]);
-      await replace(stage, third);
-      expect((await first.node.status()).feature_level).toBe(level);
-      expect((await ringcache(stage, "upgrade", "--finish")).code).toBe(0);
-      const isFinished = ({ feature_level }: { feature_level?: number }): boolean =>
-        feature_level === thisRelease.level;
-      for (const { node } of stage.endpoints) {
-        await eventually(() => node.status(), isFinished, `${node.id} reports the new feature level`);
-      }
-      await (level === 1
-        ? refusesFirstRelease(stage, previousRelease)
-        : refusesOthers(stage, previousRelease, version));
-      return stage.nodes;
-    });
-  },
-);
+const { version, commit } = lastRelease;
+
+test("a rolling upgrade from the last release under load", async () => {
+  const previousRelease = programOf(commit);
+  const options = { title: `from ${version}`, suite: "upgrade", gapMsMax, script: previousRelease };
+  await onStage(options, async (stage) => {
+    const [first, second, third] = stage.endpoints as [Endpoint, Endpoint, Endpoint];
+    await replace(stage, first);
+    // Kill an old node in the mixed cluster, so that replicas on one release take over from an owner on the
+    // other.
+    await stage.kill(second);
+    await begin(stage, second, previousRelease);
+    await replace(stage, second);
+    // Roll one node back, then upgrade it again.
+    await replace(stage, first, previousRelease);
+    await replace(stage, first);
+    const { stdout } = await ringcache(stage, "upgrade");
+    expect(stdout).toMatch(new RegExp(`^${version} +node-3$`, "m"));
+    expect(stdout).toMatch(new RegExp(`^${thisRelease.release} +node-\\d, node-\\d$`, "m"));
+    await replace(stage, third);
+    expect((await ringcache(stage, "upgrade", "--finish")).code).toBe(0);
+    await expectLevel(stage, thisRelease.level);
+    await refusesOthers(stage);
+    return stage.nodes;
+  });
+});
+
+test("a cluster of 0.3.0 goes through the last release under load, without waiting for its level", async () => {
+  const script = programOf(releases[2].commit);
+  await onStage({ title: "from 0.3.0", suite: "upgrade", gapMsMax, script }, async (stage) => {
+    for (const endpoint of stage.endpoints) await replace(stage, endpoint, programOf(commit));
+    await expectLevel(stage, 3);
+    for (const endpoint of stage.endpoints) {
+      await replace(stage, endpoint);
+      await expectLevel(stage, lastRelease.level);
+    }
+    return stage.nodes;
+  });
+});
+
+test("the level of a later release waits for this one, and then refuses it", async () => {
+  const next = { ...thisRelease, release: "1.0.0", level: thisRelease.level + 1 };
+  await onStage({ title: "to a later release", suite: "upgrade", gapMsMax, ...lightLoad }, async (stage) => {
+    const script = fakeRelease(next);
+    const [last, ...others] = stage.endpoints as [Endpoint, ...Endpoint[]];
+    for (const endpoint of others) await replace(stage, endpoint, script);
+    const early = await ringcache(stage, "upgrade", "--finish");
+    expect([early.code, early.stderr]).toEqual([
+      1,
+      expect.stringContaining(`node-1 (ringcache ${thisRelease.release})`),
+    ]);
+    await replace(stage, last, script);
+    await expectLevel(stage, thisRelease.level);
+    expect((await ringcache(stage, "upgrade", "--finish")).code).toBe(0);
+    await expectLevel(stage, next.level);
+    const refused = stage.cluster.spawn("old");
+    expect([(await refused.exited).code, refused.stderr]).toEqual([
+      1,
+      expect.stringContaining("requires ringcache 1.0.0"),
+    ]);
+    return stage.nodes;
+  });
+});
+
+async function expectLevel(stage: Stage, level: number): Promise<void> {
+  for (const node of stage.nodes)
+    await eventually(
+      () => node.status(),
+      (status) => status.feature_level === level,
+      `${node.id} reports feature level ${level}`,
+    );
+}
 
 /**
  * Restarts the node gracefully. Its clients detect the shutdown from its responses and use other nodes until
  * it is back.
  */
 async function replace(stage: Stage, endpoint: Endpoint, script?: string): Promise<void> {
-  if (endpoint.node.script.includes(releases[0].commit)) await takeOutOfRotation(endpoint);
   await endpoint.node.terminate();
   await expect.poll(() => endpoint.state).toBe("leaving");
   await begin(stage, endpoint, script);
-}
-
-/** As the changelog advises: a busy 0.1.0 node closes connections with unread requests when it stops. */
-async function takeOutOfRotation(endpoint: Endpoint): Promise<void> {
-  endpoint.state = "leaving";
-  await expect.poll(() => endpoint.pending).toBe(0);
 }
 
 async function begin(stage: Stage, endpoint: Endpoint, script?: string): Promise<void> {
   const node = await stage.spawn(endpoint.id, script).serving();
   endpoint.reopen(node);
   // As in any rolling restart, wait until this node is ready before restarting the next.
-  if (script === undefined) await node.logged("ready", readyMsMax);
-  // 0.1.0 doesn't log that event.
-  else await settled(stage.nodes, readyMsMax);
-}
-
-/** 0.1.0 can't read a refusal and waits for its start timeout, so the reason is in the coordinator's log. */
-async function refusesFirstRelease(stage: Stage, script: string): Promise<void> {
-  const { node: coordinator } = await stage.coordinator();
-  const { epoch } = await coordinator.status();
-  const node = stage.cluster.spawn("other", { script });
-  const { msg } = await coordinator.logged("member-refused", readyMsMax, ({ member }) => member === node.id);
-  expect(msg).toMatch(new RegExp(`runs ringcache 0.1.0, .*ringcache ${thisRelease.release} `));
-  const status = await coordinator.status();
-  expect([status.epoch, status.members.length]).toEqual([epoch, 3]);
-  await node.kill();
+  await node.logged("ready", readyMsMax);
 }
 
 /**
  * A node that is too old or too new exits with a one-line error that names both releases, without affecting
  * the cluster.
  */
-async function refusesOthers(stage: Stage, previousRelease: string, version: string): Promise<void> {
+async function refusesOthers(stage: Stage): Promise<void> {
   const { epoch } = await stage.nodes[0]!.status();
   const said = /runs ringcache (\S+?),? .*ringcache (\S+) /;
   const cases = [
-    [previousRelease, version],
-    [fakeRelease({ release: "0.1.9", protocols: [2, 3], level: 1 }), "0.1.9"],
+    [programOf(releases[7].commit), "0.8.0"],
     [fakeRelease({ release: "9.0.0", protocols: [8, 9], level: 9 }), "9.0.0"],
   ] as const;
   const ends = cases.map(async ([script, release]) => {

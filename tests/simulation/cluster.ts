@@ -12,7 +12,7 @@ import {
   type NodeConfig,
   type Role,
 } from "../../src/config/config.ts";
-import type { About, NearConsistency } from "../../src/config/release.ts";
+import type { NearConsistency } from "../../src/config/release.ts";
 import { fragmentation } from "../../src/engine/keyspace/fragments.ts";
 import { Cache } from "../../src/library/cache.ts";
 import { Codec } from "../../src/library/encoding/codec.ts";
@@ -104,8 +104,6 @@ export interface ClusterOptions {
   readonly wallSkewMs?: number;
   /** Overrides the default timing, which leaves room for store faults. */
   readonly timing?: Timing | undefined;
-  /** The release that the nodes claim to run; absent: this one. */
-  readonly about?: About;
   /** See `RingOptions`. */
   readonly selfWatchingMax?: number;
   /** A start was refused because of its data folder, and is tried again. Absent: that is a violation. */
@@ -272,7 +270,7 @@ export class Cluster {
           isInsecure: true,
           createServer: simServer(this.clientNetwork.transportOf(process)),
         });
-        const { about, selfWatchingMax, threads = false } = this.#options;
+        const { selfWatchingMax, threads = false } = this.#options;
         const config = this.#config(node);
         node.memory = new StoreMemory(config.maxMemoryBytes);
         node.cache = await CacheNode.start({
@@ -286,7 +284,6 @@ export class Cluster {
           near: threads ? "linearizable" : this.#options.near,
           isThread: threads,
           sampleEveryMs,
-          ...(about !== undefined && { about }),
           ...(selfWatchingMax !== undefined && { selfWatchingMax }),
         });
         this.#openLibrary(node, node.cache);

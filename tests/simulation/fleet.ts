@@ -2,7 +2,6 @@
 import { fail } from "node:assert";
 import { sleep } from "../../src/base/runtime.ts";
 import { defaultNodeConfig, type NodeConfig } from "../../src/config/config.ts";
-import type { About } from "../../src/config/release.ts";
 import { Cache } from "../../src/library/cache.ts";
 import { Codec } from "../../src/library/encoding/codec.ts";
 import { DirectNode } from "../../src/library/node/direct-node.ts";
@@ -22,7 +21,6 @@ export interface AppOptions extends Partial<NodeConfig> {
   /** Default: the node's id. */
   readonly host?: string;
   readonly store?: SimStore;
-  readonly about?: About;
   /** The volume belongs to the ID, wherever the node runs. */
   readonly hasDisk?: boolean;
 }
@@ -56,7 +54,7 @@ export class Fleet {
   }
 
   /** A new process, and the options with which it can start a ring or a cache. */
-  prepare(id: string, { host = id, store = this.store, about, hasDisk, ...config }: AppOptions = {}) {
+  prepare(id: string, { host = id, store = this.store, hasDisk, ...config }: AppOptions = {}) {
     const process = this.sim.node(host, { wallSkewMs: 0 });
     const app: App = { process, coordination: new SimCoordination(process, store), events: [], errors: [] };
     const write = (fields: object, message: string): void => {
@@ -82,7 +80,6 @@ export class Fleet {
       spareBytes: () => Number.POSITIVE_INFINITY,
       sampleEveryMs: 60_000,
       joinHistory: {},
-      ...(about && { about }),
     };
     return { app, options };
   }

@@ -124,7 +124,6 @@ export class Keyspace {
   isWatched = false;
   readonly #born: number;
   #isFollowed = false;
-  #mayPatch = false;
   /** The result of the last {@link read}. */
   readonly #value = new Span();
   #ref = 0;
@@ -149,11 +148,8 @@ export class Keyspace {
     return since < this.born ? Number.NaN : ((since - this.born) * countsPerEpoch) / 2;
   }
 
-  /**
-   * Starts a request. `version` is the LSN that it gets if it changes anything. `mayPatch` says whether all
-   * followers support patches.
-   */
-  begin(nowMs: number, version: number, isFollowed: boolean, mayPatch = false): void {
+  /** Starts a request. `version` is the LSN that it gets if it changes anything. */
+  begin(nowMs: number, version: number, isFollowed: boolean): void {
     this.nowMs = nowMs;
     this.changes = 0;
     this.addedBytes = 0;
@@ -168,7 +164,6 @@ export class Keyspace {
     this.undo = undefined;
     this.keepsValues = false;
     this.#isFollowed = isFollowed;
-    this.#mayPatch = mayPatch;
   }
 
   /** Ends the request, dropping references to the buffers that it read or wrote. */
@@ -360,7 +355,7 @@ export class Keyspace {
     const kind = access.version(ref) === this.version ? EffectKind.patchMore : EffectKind.patch;
     const length = access.patch(hash, ref, key, extensionBytes + place, removed, bytes, this.version);
     this.addedBytes += bytes.length;
-    if (!this.#mayPatch || patchHeaderBytes + bytes.length >= length) this.#recordWholeEntry(key);
+    if (patchHeaderBytes + bytes.length >= length) this.#recordWholeEntry(key);
     else {
       this.changes++;
       if (!this.loads.isEmpty) this.loads.keyWritten(nameOf(key));

@@ -203,7 +203,7 @@ function executeBatch(
   parts: readonly Operation[],
 ): { space: Keyspace; results: Result } {
   const space = new Keyspace(store);
-  space.begin(nowMs, lsn, true, lsn % 2 === 0);
+  space.begin(nowMs, lsn, true);
   return { space, results: execute(space, atomicBatchOf(parts)) };
 }
 

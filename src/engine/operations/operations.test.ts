@@ -36,8 +36,6 @@ describe("string operations", () => {
     pair.set("k", "v".repeat(1_000));
     expect([sent(append), sent(setRange)]).toEqual([9, 9]);
     expect(sent(append, setRange)).toBe(18);
-    pair.mayPatch = false;
-    expect([sent(append), sent(setRange)]).toEqual([1_003, 1_003]);
   });
 
   test("set honours its conditions and options", () => {

@@ -23,7 +23,7 @@ export class DirectTracker implements NearTracker {
   }
 
   get isOn(): boolean {
-    return this.#context.reader.isOn;
+    return true;
   }
 
   get peekMs(): number {

@@ -24,8 +24,8 @@ export interface ExportBegin {
   readonly partitions: number;
   /** The partition's clock, by which its entries expire: milliseconds since 1970. */
   readonly nowMs: number;
-  /** Absent before 0.4.0. */
-  readonly featureLevel?: number;
+  /** Only the `restore` command of 0.9.0 reads it. */
+  readonly featureLevel: number;
 }
 
 export interface ExportEnd {

@@ -14,9 +14,7 @@ import {
 import { PackedCursor, scoreBytes } from "../../engine/keyspace/packed.ts";
 import { isFailure, type Result } from "../../engine/keyspace/result.ts";
 import { optionsOfFlags, putOf } from "../../engine/operations/types/entries.ts";
-import { onlyIfNewField } from "../../engine/operations/types/hashes.ts";
 import { onlyIfNew } from "../../engine/operations/types/keys.ts";
-import { AddFlag } from "../../engine/operations/types/sorted-sets.ts";
 import { SetFlag } from "../../engine/operations/types/strings.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { clientKey } from "../../storage/databases.ts";
@@ -24,7 +22,6 @@ import { decodeExtension, Flag, isTimed, keyExpiryOf, Type, typeOf } from "../..
 import { readImage } from "../../storage/image.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { Done } from "../protocol/answers.ts";
-import { legacyMergeOf } from "./legacy-import.ts";
 import { type BackupEntry, isExpired, isUnsaved } from "./split-collection.ts";
 
 /** The number of minimum-size entries in an image of 64 KiB. */
@@ -73,6 +70,7 @@ export async function importImage(
   const imported: Imported = { ...none };
   const byPartition = new Map<number, Operation[]>();
   for (const entry of checkedEntriesOf(image)) {
+    if (isPart(entry)) throw new RangeError("a part of a collection needs a batch");
     if (isExpired(entry, options.nowMs)) {
       if (isUnsaved(entry)) imported.unsaved = (imported.unsaved ?? 0) + 1;
       else imported.expired++;
@@ -81,17 +79,11 @@ export async function importImage(
     const { partition } = service.owner(entry.key);
     const writes = byPartition.get(partition) ?? [];
     byPartition.set(partition, writes);
-    const expiry = expiryOf(entry.expiresAtMs, options);
-    if (!isPart(entry)) writes.push(writeOf(entry, options));
-    else
-      for (const write of legacyMergeOf(addOf(entry.key, entry, options.replace), expiry)) writes.push(write);
+    writes.push(writeOf(entry, options));
   }
   const write = async (writes: readonly Operation[]): Promise<void> => {
-    for (const [i, result] of (await executeAll(service, writes)).entries()) {
-      const { code } = writes[i]!;
-      if (code === Code.exists) imported.stored += result === 0 ? 1 : 0;
-      else if (code !== Code.set && code !== Code.put) continue;
-      else if (result === null || (Array.isArray(result) && result[0] === 0)) imported.kept++;
+    for (const result of await executeAll(service, writes)) {
+      if (result === null || (Array.isArray(result) && result[0] === 0)) imported.kept++;
       else imported.stored++;
     }
   };
@@ -117,7 +109,7 @@ export async function importBatch(
     return { ...none, ...outcome };
   };
   if (isExpired(entry, options.nowMs)) return finish({ expired: 1 });
-  const add = addOf(staging, entry, true);
+  const add = addOf(staging, entry);
   const renew = operation(Code.expire, [staging], { expiry: fromNow(stagingTtlMs) });
   const [targetTtl, renewed] = await executeAll(service, [ofKey(Code.expiry, entry.key), renew]);
   if (!options.replace && targetTtl !== -2) return finish({ kept: 1 });
@@ -212,7 +204,7 @@ export function writeOf(
   });
 }
 
-function addOf(key: Buffer, part: BackupEntry, overwrite: boolean): Operation {
+function addOf(key: Buffer, part: BackupEntry): Operation {
   const type = typeOf(part.flags);
   const values: Uint8Array[] = [];
   const all = new PackedCursor(type, spanOf(part.value));
@@ -223,10 +215,8 @@ function addOf(key: Buffer, part: BackupEntry, overwrite: boolean): Operation {
   }
   if (values.length > 0) {
     if (type === Type.set) return operation(Code.setAdd, [key], { names: values });
-    if (type === Type.hash)
-      return operation(Code.hashSet, [key], { flags: overwrite ? 0 : onlyIfNewField, pairs: values });
-    if (type === Type.sortedSet)
-      return operation(Code.sortedAdd, [key], { flags: overwrite ? 0 : AddFlag.ifAbsent, pairs: values });
+    if (type === Type.hash) return operation(Code.hashSet, [key], { pairs: values });
+    if (type === Type.sortedSet) return operation(Code.sortedAdd, [key], { pairs: values });
   }
   throw new RangeError("not a part of a collection");
 }

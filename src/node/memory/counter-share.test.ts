@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import type { NodeConfig } from "../../config/config.ts";
-import { thisRelease } from "../../config/release.ts";
 import { type Cache, type CreateCacheOptions, createCache, Embedded } from "../../index.ts";
 import { createTestCache } from "../../testing.ts";
 import { decodeChunk } from "../backup/chunk.ts";
@@ -21,14 +20,8 @@ beforeEach(() => {
   return () => warnings.mockRestore();
 });
 
-async function start(
-  config: Partial<NodeConfig>,
-  size = 1,
-  level = thisRelease.level,
-): Promise<MemoryCluster> {
-  const cluster = await MemoryCluster.start({ ...base, ...config }, size, {
-    about: { ...thisRelease, level },
-  });
+async function start(config: Partial<NodeConfig>, size = 1): Promise<MemoryCluster> {
+  const cluster = await MemoryCluster.start({ ...base, ...config }, size);
   onTestFinished(() => cluster.close());
   return cluster;
 }
@@ -150,28 +143,19 @@ test("counters stay protected after a restart from disk", async () => {
   expect(await allowed(second)).toBe(0);
 });
 
-test.each([
-  [5, 0],
-  [4, 50],
-])(
-  "counters restored from a backup at feature level %i let %i limited clients in after a burst",
-  async (level, count) => {
-    const [source, target] = [await start({ partitions: 1 }), await start({}, 1, level)];
-    await allowed(source.cache());
-    const { bytes } = decodeChunk(await source.nodes[0]!.exportPartition(0, undefined));
-    await importImage(target.nodes[0]!, bytes, { nowMs: Date.now(), replace: false });
-    const cache = target.cache();
-    expect([await cache.has("rate-limit:3600000:client:0"), cache.node.snapshot().exemptBytes]).toEqual([
-      true,
-      0,
-    ]);
-    await store(cache, 3_000);
-    expect([await cache.has("rate-limit:3600000:client:1"), await allowed(cache)]).toEqual([
-      count === 0,
-      count,
-    ]);
-  },
-);
+test("counters restored from a backup still limit their clients after a burst", async () => {
+  const [source, target] = [await start({ partitions: 1 }), await start({})];
+  await allowed(source.cache());
+  const { bytes } = decodeChunk(await source.nodes[0]!.exportPartition(0, undefined));
+  await importImage(target.nodes[0]!, bytes, { nowMs: Date.now(), replace: false });
+  const cache = target.cache();
+  expect([await cache.has("rate-limit:3600000:client:0"), cache.node.snapshot().exemptBytes]).toEqual([
+    true,
+    0,
+  ]);
+  await store(cache, 3_000);
+  expect([await cache.has("rate-limit:3600000:client:1"), await allowed(cache)]).toEqual([true, 0]);
+});
 
 test("the test cache protects counters, and frees them when they expire", async () => {
   const cache = await createTestCache();
@@ -182,18 +166,4 @@ test("the test cache protects counters, and frees them when they expire", async 
   await allowed(cache);
   await store(cache, 700, page.repeat(25));
   expect([await allowed(cache), await cache.has("0")]).toEqual([0, false]);
-});
-
-test("at feature level 4, a counter is stored like any entry of its namespace", async () => {
-  const cache = (await start({}, 1, 4)).cache();
-  const kept = cache.namespace("kept", { evict: false });
-  await Promise.all([allowed(cache), allowed(kept)]);
-  expect(cache.node.snapshot().exemptBytes).toBeGreaterThan(0);
-  await store(cache, 3_000);
-  expect([await allowed(cache), await allowed(kept)]).toEqual([50, 0]);
-});
-
-test("rateLimit works at feature level 1", async () => {
-  const cache = (await start({}, 1, 1)).cache();
-  expect([await allowed(cache), await allowed(cache)]).toEqual([50, 0]);
 });

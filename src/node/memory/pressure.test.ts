@@ -8,7 +8,6 @@ import { plain } from "../../../tests/support/node/ask.ts";
 import { orphansIn } from "../../../tests/support/node/orphans.ts";
 import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { type EvictionPolicy, evictionPolicies } from "../../config/config.ts";
-import { thisRelease } from "../../config/release.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import {
   Code,
@@ -97,7 +96,6 @@ class Node {
       stores: this.stores,
       partitions: this.partitions,
       isDiskFull: () => this.isDiskFull,
-      featureLevel: () => thisRelease.level,
       replicas: () => this.replicas,
       member: (incarnation) => network.memberOf(incarnation),
     });

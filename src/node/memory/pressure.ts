@@ -11,7 +11,6 @@
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { unsavedShare } from "../../config/config.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
@@ -60,7 +59,6 @@ export interface PressureOptions {
   readonly warnings?: ShareWarnings;
   /** Whether this node's disk has no room for new data. */
   isDiskFull(): boolean;
-  featureLevel(): number;
   /** This node's replicas and their owners. `owner` is undefined if the owner can't be reached. */
   replicas(): Iterable<{ readonly store: PartitionStore; readonly owner: PeerIdentity | undefined }>;
   /** A member's address, or undefined if it is no longer a member. */
@@ -100,10 +98,7 @@ export class MemoryPressure {
         memory: options.stores.memory,
         owned: () => options.partitions.all(),
         replicas: options.replicas,
-        askOwners: (quotaBytes) => {
-          if (supports(options.featureLevel(), Feature.counterEntries))
-            this.#notifyOwners(Full.counters, quotaBytes);
-        },
+        askOwners: (quotaBytes) => this.#notifyOwners(Full.counters, quotaBytes),
         exceeded: () => options.warnings?.countersEvicted(),
       });
     options.peers.handle(PeerKind.pressure, (request) => {
@@ -194,10 +189,9 @@ export class MemoryPressure {
 
   /** Notifies the owners of this node's replicas if its disk or one of its shares is full. */
   #reportLimits(): void {
-    const { isDiskFull, featureLevel, runtime } = this.#options;
+    const { isDiskFull, runtime } = this.#options;
     if (isDiskFull()) this.#notifyOwners(Full.disk);
-    const isExemptFull = this.#isExemptFull() && supports(featureLevel(), Feature.exemptEntries);
-    const full = (isExemptFull ? Full.exempt : 0) | (this.#isUnsavedFull() ? Full.unsaved : 0);
+    const full = (this.#isExemptFull() ? Full.exempt : 0) | (this.#isUnsavedFull() ? Full.unsaved : 0);
     if (full === 0) return;
     const nowMs = runtime.monotonicMs();
     if (nowMs < this.#exemptNoticeAtMs) return;

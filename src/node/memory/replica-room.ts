@@ -122,7 +122,7 @@ export class ReplicaRoom implements SyncAdmission {
     return true;
   }
 
-  /** The owner's figure may be missing or outdated, and writes may have taken the reserved memory. */
+  /** The owner's figure may be outdated, and writes may have taken the reserved memory. */
   mayContinue(partition: number): boolean {
     const nowMs = this.#options.runtime.monotonicMs();
     const reservation = this.#reservations.get(partition);

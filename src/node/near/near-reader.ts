@@ -8,7 +8,6 @@
 
 import { EventEmitter } from "node:events";
 import { microtask, type Runtime, type Timer, untilNext, wakeEveryMs } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
@@ -80,7 +79,6 @@ export interface NearReaderOptions {
     readonly nodeId: string;
     readonly map: PartitionMap;
     readonly leaseLeftMs: number;
-    readonly featureLevel: number;
     readonly config: { readonly partitions: number };
   };
   readonly runtime: Runtime;
@@ -149,12 +147,6 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
     return this.#now;
   }
 
-  /** Whether all members support near caches. */
-  get isOn(): boolean {
-    const { isThread, ring } = this.#options;
-    return supports(ring.featureLevel, isThread ? Feature.nodeThread : Feature.nearCache);
-  }
-
   partitionOf(key: Buffer): number {
     return partitionOf(slotOf(key), this.#partitionsDroppedAt.length);
   }
@@ -174,7 +166,7 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
 
   /** The session with the partition's owner. Undefined while entries from that owner can't be cached. */
   sourceOf(partition: number): Source | undefined {
-    if (this.#isClosed || !this.isOn) return undefined;
+    if (this.#isClosed) return undefined;
     const { ring, runtime } = this.#options;
     const owner = ring.map.assignments[partition]?.owner ?? "";
     const nowMs = runtime.monotonicMs();
@@ -276,7 +268,6 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
     const { ring } = this.#options;
     const sources = [...this.#sources.values()];
     this.close();
-    if (!supports(ring.featureLevel, Feature.nodeThread)) return;
     for (const { owner, session } of sources)
       ring.peers.requestPromise(owner!, PeerKind.near, encodeRelease(session), readLeaseMs).catch(() => {});
   }

@@ -2,7 +2,6 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 import { type Hint, hintBytes, putHint, readHints } from "../protocol/hint-wire.ts";
-import { legacyKeysIn } from "./legacy-renewal.ts";
 
 /** The number of hash buckets in which a partition's reads are tracked. */
 export const bucketsPerPartition = 4_096;
@@ -33,6 +32,7 @@ export interface RenewRequest {
 }
 
 const renewHeadBytes = 10;
+/** 0.9.0 reads the hints only with `hasHints`. */
 const RenewFlag = { isNew: 1, isEventual: 2, hasHints: 4 } as const;
 
 /** u8 {@link NearMessage}, f64 session, u8 {@link RenewFlag}, then the hints. */
@@ -49,13 +49,11 @@ export function encodeRenewRequest({ session, isNew, isEventual, hints }: RenewR
   return bytes;
 }
 
-/** `hintOf` converts the keys that earlier releases send instead of hints. Throws a RangeError if truncated. */
-export function decodeRenewRequest(bytes: Buffer, hintOf: (key: Buffer) => Hint): RenewRequest {
+/** Throws a RangeError if truncated. */
+export function decodeRenewRequest(bytes: Buffer): RenewRequest {
   const flags = bytes.readUInt8(9);
   const hints: Hint[] = [];
-  if ((flags & RenewFlag.hasHints) !== 0)
-    readHints(bytes.subarray(renewHeadBytes), (partition, hash) => hints.push({ partition, hash }));
-  else for (const key of legacyKeysIn(bytes.subarray(renewHeadBytes))) hints.push(hintOf(key));
+  readHints(bytes.subarray(renewHeadBytes), (partition, hash) => hints.push({ partition, hash }));
   return {
     session: bytes.readDoubleBE(1),
     isNew: (flags & RenewFlag.isNew) !== 0,
@@ -64,7 +62,7 @@ export function decodeRenewRequest(bytes: Buffer, hintOf: (key: Buffer) => Hint)
   };
 }
 
-/** u8 {@link NearMessage}, f64 session: the reader has no usable entries left. Needs `Feature.nodeThread`. */
+/** u8 {@link NearMessage}, f64 session: the reader has no usable entries left. */
 export function encodeRelease(session: number): Buffer {
   const bytes = Buffer.allocUnsafe(9);
   bytes.writeDoubleBE(session, bytes.writeUInt8(NearMessage.release));
@@ -95,15 +93,12 @@ export function bucketIdOf(partition: number, bucket: number): number {
 /** Above all bucket IDs, and a multiple of {@link trackedBucketsMax}. */
 const firstHashedPlace = 2 ** 48;
 
-/**
- * The `Found.place` of an entry with `Feature.nearHints`; without it, the place is the bucket ID. Both are equal modulo
- * {@link trackedBucketsMax}, which is all that a client of an earlier release uses.
- */
+/** The `Found.place` of an entry. It equals the bucket ID modulo {@link trackedBucketsMax}. */
 export function placeOf(bucketId: number, hash: number): number {
   return firstHashedPlace + (hash >>> 0) * trackedBucketsMax + (bucketId % trackedBucketsMax);
 }
 
-/** Undefined if the place is a plain bucket ID. */
+/** Undefined if the place is a plain bucket ID, from an owner of 0.9.0 that hasn't seen the feature level rise yet. */
 export function hashInPlace(place: number): number | undefined {
   return place < firstHashedPlace ? undefined : ((place - firstHashedPlace) / trackedBucketsMax) | 0;
 }

@@ -8,13 +8,11 @@
  */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { IncomingRequest, PeerAddress } from "../../peers/messages.ts";
 import { aboutOf, livingMembers, memberOf } from "../../ring/partition-map/partition-map.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { NearReading } from "../../telemetry/metrics/snapshot.ts";
-import type { Hint } from "../protocol/hint-wire.ts";
 import { driftFactor, grantableMs, readLeaseMs } from "../protocol/leases.ts";
 import { Introductions, type IntroductionsOptions } from "./introductions.ts";
 import {
@@ -54,7 +52,6 @@ export interface LocalReader extends ReaderSession {
 export interface ReadersOptions {
   readonly ring: IntroductionsOptions & {
     readonly nodeId: string;
-    readonly featureLevel: number;
     /** The time left on this node's own lease, during which no other node can take over its partitions. */
     readonly leaseLeftMs: number;
   };
@@ -65,7 +62,6 @@ export interface ReadersOptions {
   readonly usage: {
     cached(hash: number): void;
     used(partition: number, hash: number): void;
-    hintOf(key: Buffer): Hint;
   };
 }
 
@@ -87,7 +83,7 @@ export class Readers {
   }
 
   of(partition: number, store: PartitionStore): PartitionReaders {
-    const { ring, usage } = this.#options;
+    const { usage } = this.#options;
     return new PartitionReaders({
       partition,
       store,
@@ -96,9 +92,8 @@ export class Readers {
       releaseBitmap: () => this.#bitmaps--,
       cached: (session, bucketId, hash) => {
         // This process's own hits are known at once, and are not sent.
-        if (session === this.#options.local) return placeOf(bucketId, hash);
-        usage.cached(hash);
-        return supports(ring.featureLevel, Feature.nearHints) ? placeOf(bucketId, hash) : bucketId;
+        if (session !== this.#options.local) usage.cached(hash);
+        return placeOf(bucketId, hash);
       },
       waits: () => this.#waits++,
     });
@@ -166,7 +161,7 @@ export class Readers {
     const { payload } = request;
     const kind = payload[0];
     if (kind === NearMessage.renew) {
-      const asked = decodeRenewRequest(payload, this.#options.usage.hintOf);
+      const asked = decodeRenewRequest(payload);
       request.reply(encodeRenewal(this.#renew(request, asked)));
       return;
     }

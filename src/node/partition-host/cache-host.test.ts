@@ -62,7 +62,7 @@ beforeEach(() => {
     readers: new Readers({
       ring,
       runtime,
-      usage: { cached() {}, used() {}, hintOf: () => ({ partition: 0, hash: 0 }) },
+      usage: { cached() {}, used() {} },
     }),
   };
   host = new CacheHost(options);

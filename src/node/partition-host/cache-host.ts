@@ -7,7 +7,6 @@ import { EventEmitter } from "node:events";
 import { RingcacheError } from "../../base/errors.ts";
 import { spareMemoryBytes } from "../../base/machine.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
 import { unrestorableTagBytes } from "../../engine/keyspace/unrestorable-tag.ts";
@@ -146,7 +145,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     });
     this.#summaries = new Summaries({ ...options, replicas: this.#replicas, scheduler: this.#scheduler });
     for (const [partition, replica] of options.saved ?? []) this.#replicas.keep(partition, replica);
-    saver?.serve(ring, (partition) => {
+    saver?.serve((partition) => {
       const owned = partitions.find(partition);
       if (owned !== undefined) return { data: owned.data, committedLsn: owned.committedLsn };
       const replica = this.#replicas.get(partition);
@@ -160,7 +159,6 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       stores,
       partitions,
       isDiskFull: () => saver?.isFull === true,
-      featureLevel: () => ring.featureLevel,
       replicas: () => this.#replicasByOwner(),
       member: (incarnation) => ring.map.members.find((member) => member.incarnation === incarnation),
     });
@@ -259,8 +257,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   /** Applies a new partition map, and drops the replicas and links that it makes unnecessary. */
   mapChanged(): void {
     const { partitions, ring } = this.#options;
-    const { map, featureLevel } = ring;
-    for (const owned of partitions.all()) owned.mayPatch = supports(featureLevel, Feature.patches);
+    const { map } = ring;
     partitions.reviewLoads(ring.departed());
     this.#retention.mapChanged();
     this.#summaries.mapChanged();
@@ -272,7 +269,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   }
 
   own(partition: number, assignment: Assignment): void {
-    const { log, partitions, readers, saver, ring, stores } = this.#options;
+    const { log, partitions, readers, saver, stores } = this.#options;
     const wanted = assignment.came !== "empty";
     const archived = wanted ? saver?.archiving(partition) : this.#replicas.preserve(partition);
     const replica = this.#replicas.take(partition);
@@ -294,7 +291,6 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       tail,
       readers.of(partition, data.store),
     );
-    owned.mayPatch = supports(ring.featureLevel, Feature.patches);
     partitions.open(owned);
     const follow = (): void => {
       if (partitions.find(partition) === owned) saver?.follow(owned, data.lsn === 0);
@@ -306,7 +302,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   }
 
   setReplicas(partition: number, term: number, replicas: readonly Member[]): void {
-    const { partitions, ring, runtime } = this.#options;
+    const { partitions, runtime } = this.#options;
     const owned = partitions.find(partition);
     if (owned === undefined) return;
     owned.term = term;
@@ -318,7 +314,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       let stream = owned.streams.find((one) => one.leadsTo(member));
       if (stream === undefined) {
         stream = this.#stream(owned, member);
-        if (supports(ring.featureLevel, Feature.readLeases)) stream.readLease.inherit(runtime.monotonicMs());
+        stream.readLease.inherit(runtime.monotonicMs());
         void resume(this.#transfer(owned, stream));
       }
       stream.becomeAssigned();
@@ -345,10 +341,9 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     const { partitions, ring } = this.#options;
     const owned = partitions.get(partition);
     const { came } = ring.map.assignments[partition]!;
-    const isMarked = supports(ring.featureLevel, Feature.loadMarkers);
     // Without any write, even the marker is missing: the last owner had no hooks, or died before it began to load.
-    if (came === "empty" || (isMarked && (owned.data.lsn === 0 || hasLoadMarker(owned)))) {
-      if (isMarked) beginLoad(owned);
+    if (came === "empty" || owned.data.lsn === 0 || hasLoadMarker(owned)) {
+      beginLoad(owned);
       return "empty";
     }
     removeUnrestorable(owned);

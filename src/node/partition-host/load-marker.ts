@@ -18,7 +18,7 @@ export function hasLoadMarker({ data: { store } }: OwnedPartition): boolean {
   return store.access.refOf(store.hash(key), key) !== 0;
 }
 
-/** Discards what an earlier load has left, and marks the partition. Needs `Feature.loadMarkers`. */
+/** Discards what an earlier load has left, and marks the partition. */
 export function beginLoad(owned: OwnedPartition): void {
   if (owned.data.store.size > 0) owned.apply(clearAll);
   owned.apply(putOf(markerKey, noBytes, { flags: Flag.pinned }));

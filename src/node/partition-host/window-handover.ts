@@ -3,7 +3,6 @@
  * `engine/keyspace/removal-windows.ts`.
  */
 import type { Runtime } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import { RemovalWindows, windowGraceMs } from "../../engine/keyspace/removal-windows.ts";
 import { memberOf } from "../../ring/partition-map/partition-map.ts";
@@ -16,9 +15,9 @@ const sendMsMax = 1_000;
 
 type SentWindow = Parameters<RemovalWindows["open"]>;
 
-/** Whether the cluster can record its first nested load in the partition map, and hasn't. */
-export function awaitsNestedLoad({ featureLevel, map }: Ring): boolean {
-  return supports(featureLevel, Feature.sharedWindows) && map.overrides?.nestedLoads === undefined;
+/** Whether the cluster has yet to record its first nested load in the partition map. */
+export function awaitsNestedLoad({ map }: Ring): boolean {
+  return map.overrides?.nestedLoads === undefined;
 }
 
 /**
@@ -66,9 +65,9 @@ export class WindowHandover {
    * removals have ended or been renewed here.
    */
   activated({ partition, since, data }: OwnedPartition): void {
-    const { config, featureLevel, map } = this.#ring;
+    const { config, map } = this.#ring;
     const { came } = map.assignments[partition]!;
-    if (came === "handover" || !supports(featureLevel, Feature.removalWindows)) return;
+    if (came === "handover") return;
     // If the whole cluster is starting, no outdated entry is left, or no caller of an earlier removal.
     const isStart = came === "empty" || (data.isRetained === true && this.#ring.clients.length === 0);
     if (isStart && map.assignments.every((other) => other.since >= since)) return;

@@ -3,7 +3,6 @@ import type { Redis } from "ioredis";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import type { NodeConfig } from "../../config/config.ts";
-import { type About, thisRelease } from "../../config/release.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
 import { atomicBatchOf, Code, ofKey, operation, type Request } from "../../engine/keyspace/operation.ts";
 import { detached, type Result } from "../../engine/keyspace/result.ts";
@@ -21,14 +20,9 @@ const value = "v".repeat(4_000);
 const shareFull =
   /^OOM command not allowed when entries that are exempt from eviction have reached their limit of 50%/;
 const base = { partitions: 8, maxMemoryBytes: limitBytes, noEvict: ["sess:*", "cart:?"] };
-const level3: About = { ...thisRelease, release: "0.3.0", level: 3 };
 
-async function start(
-  config: Partial<NodeConfig> = base,
-  size = 3,
-  about = thisRelease,
-): Promise<MemoryCluster> {
-  const cluster = await MemoryCluster.start(config, size, { about });
+async function start(config: Partial<NodeConfig> = base, size = 3): Promise<MemoryCluster> {
+  const cluster = await MemoryCluster.start(config, size);
   onTestFinished(() => cluster.close());
   return cluster;
 }
@@ -265,12 +259,6 @@ describe("a full exempt share", () => {
     const { status, found } = await waiting;
     expect([status, found?.value.toString()]).toEqual([Status.made, value]);
   });
-
-  test("below feature level 4 is a plain MEMORY_FULL to other nodes", async () => {
-    const cluster = await start({ ...base, partitions: 1 }, 2, level3);
-    const redis = cluster.client(cluster.nodes.findIndex((node) => node.ring.ownedPartitions().length === 0));
-    await expect(redis.set("sess:a", Buffer.alloc(shareBytes))).rejects.toThrow("used memory > 'maxmemory'");
-  });
 });
 
 describe("Put.isExempt", () => {
@@ -320,18 +308,5 @@ describe("Put.isExempt", () => {
       chunk = decodeChunk(await from.nodes[0]!.exportPartition(0, chunk.id));
     }
     expect(await isExempt(to.nodes[0]!, "s")).toBe(true);
-  });
-
-  test("stores an ordinary entry below feature level 4", async () => {
-    const cluster = await start(withoutPatterns, 2, level3);
-    for (const key of keysOf("s", 20)) {
-      await putExempt(cluster.nodes[0]!, key, "v");
-      await execute(
-        cluster.nodes[0]!,
-        atomicBatchOf([putOf(Buffer.from(key), Buffer.from("w"), { isExempt: true })]),
-      );
-      expect(await isExempt(cluster.nodes[1]!, key)).toBe(false);
-    }
-    expect(exemptBytes(cluster)).toEqual([0, 0]);
   });
 });

@@ -97,8 +97,6 @@ export class OwnedPartition implements StreamOwner {
   readonly locks: SlotLocks;
   /** The followers that are replicas. */
   streams: readonly ReplicaStream[] = [];
-  /** Whether all followers support `EffectKind.patch`. */
-  mayPatch = false;
   serving = false;
   /** `onOwn` may be storing entries, so the partition evicts although it isn't served. */
   isLoading = false;
@@ -375,7 +373,7 @@ export class OwnedPartition implements StreamOwner {
     this.#sample(request.keys[0]);
     if (this.#watched?.needsExpiries === true) this.#removeGone(request, nowMs);
     const space = this.#space;
-    space.begin(nowMs, data.lsn + 1, this.#isFollowed(), this.mayPatch);
+    space.begin(nowMs, data.lsn + 1, this.#isFollowed());
     space.undo = lock?.undo;
     this.#idleAtLsn = -1;
     let result: Result | undefined;
@@ -486,7 +484,7 @@ export class OwnedPartition implements StreamOwner {
   /** Applies `change` as one owner-initiated write. */
   #write(nowMs: number, change: () => void, cause: Cause): void {
     const space = this.#space;
-    space.begin(nowMs, this.data.lsn + 1, this.#isFollowed(), this.mayPatch);
+    space.begin(nowMs, this.data.lsn + 1, this.#isFollowed());
     change();
     if (space.changes > 0) this.#changed(space.effects, undefined, undefined, cause);
   }

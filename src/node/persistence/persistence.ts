@@ -9,7 +9,6 @@ import { counted } from "../../base/counted.ts";
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
 import type { AtticPolicy, Fsync } from "../../config/config.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { CheckpointContent, Chunk } from "../../disk/checkpoints.ts";
 import { DataFolder } from "../../disk/data-folder.ts";
 import { type Disk, isFullError } from "../../disk/disk.ts";
@@ -18,7 +17,7 @@ import type { JournalWaiter } from "../../disk/journal.ts";
 import type { Lock } from "../../disk/lock.ts";
 import type { RingDisk } from "../../ring/partition-map/disks.ts";
 import { encodeMap } from "../../ring/partition-map/map-wire.ts";
-import { featureLevelOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
+import type { PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { DiskReading } from "../../telemetry/metrics/snapshot.ts";
@@ -86,9 +85,6 @@ export class Persistence extends EventEmitter<PersistenceEvents> implements Save
   readonly #folder: DataFolder;
   readonly #attic: Attic;
   readonly #atticQueue: AtticQueue;
-  /** The feature level of the saved partition map. */
-  #savedLevel = 0;
-  #ring: { readonly map: PartitionMap } | undefined;
   /** Whether this process has joined the cluster, so that its maps may replace the saved one. */
   #isCommitted = false;
   /** Finds a partition's complete data for a checkpoint. Until the ring exists, that is the data loaded from disk. */
@@ -217,7 +213,6 @@ export class Persistence extends EventEmitter<PersistenceEvents> implements Save
   /** The disk's state that the ring needs at startup. */
   async found(): Promise<RingDisk> {
     const saved = await readSavedState(this.#options.disk, this.#options);
-    if (saved.map !== undefined) this.#savedLevel = featureLevelOf(saved.map);
     return {
       ...saved,
       boot: this.#folder.identity.boot,
@@ -261,8 +256,7 @@ export class Persistence extends EventEmitter<PersistenceEvents> implements Save
     if (this.#unsaved !== undefined) this.saveMap(this.#unsaved);
   }
 
-  serve(ring: { readonly map: PartitionMap }, find: (partition: number) => LocalPartition | undefined): void {
-    this.#ring = ring;
+  serve(find: (partition: number) => LocalPartition | undefined): void {
     this.#find = find;
   }
 
@@ -320,7 +314,7 @@ export class Persistence extends EventEmitter<PersistenceEvents> implements Save
     journal.add(
       FrameKind.note,
       owned.partition,
-      encodeMetadata({ data: owned.data, committedLsn: owned.committedLsn }, this.#featureLevel),
+      encodeMetadata({ data: owned.data, committedLsn: owned.committedLsn }),
     );
     owned.follow(new DiskFollower(this, owned, owned.data.lsn));
   }
@@ -362,8 +356,7 @@ export class Persistence extends EventEmitter<PersistenceEvents> implements Save
   }
 
   note(partition: number, found: LocalPartition): void {
-    if (!this.isOn || !supports(this.#featureLevel, Feature.recovery)) return;
-    this.#folder.journal.add(FrameKind.note, partition, encodeMetadata(found, this.#featureLevel));
+    if (this.isOn) this.#folder.journal.add(FrameKind.note, partition, encodeMetadata(found));
   }
 
   archive(partition: number, replica: Replica): void {
@@ -386,7 +379,7 @@ export class Persistence extends EventEmitter<PersistenceEvents> implements Save
   content(partition: number): CheckpointContent | undefined {
     const replica = this.#atticQueue.pending.get(partition)?.replica;
     const found = replica ? { data: replica, committedLsn: replica.committedLsn } : this.#find(partition);
-    return found && { about: encodeMetadata(found, this.#featureLevel), chunks: chunksOf(found.data) };
+    return found && { about: encodeMetadata(found), chunks: chunksOf(found.data) };
   }
 
   /** Resolves when all writes are synced to the disk, unless the disk fails. */
@@ -418,13 +411,8 @@ export class Persistence extends EventEmitter<PersistenceEvents> implements Save
     }
   }
 
-  get #featureLevel(): number {
-    return this.#ring?.map.featureLevel ?? this.#savedLevel;
-  }
-
   #writeMap(map: PartitionMap): Promise<void> {
-    const naming = supports(featureLevelOf(map), Feature.stateFiles) ? "current" : "legacy";
-    return this.#folder.saveMap(JSON.parse(Buffer.from(encodeMap(map)).toString("utf8")), naming);
+    return this.#folder.saveMap(JSON.parse(Buffer.from(encodeMap(map)).toString("utf8")));
   }
 
   #fail(): void {

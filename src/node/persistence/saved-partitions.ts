@@ -1,6 +1,5 @@
 /** Builds replicas from the checkpoints and the journal as they are read at startup. */
 
-import { Feature, supports } from "../../config/features.ts";
 import type { PartitionLoader, SalvageMode } from "../../disk/recovery.ts";
 import { encodeSeed, seedOf } from "../../storage/hash.ts";
 import type { Ancestry } from "../partition/ancestry.ts";
@@ -26,9 +25,8 @@ interface PartitionMetadata {
   readonly seed: string;
   /** Its invalidations, in base64; absent: there are none. */
   readonly invalidations?: string;
-  /** Needs `Feature.recovery`. See `Position.epoch`. */
+  /** See `Position.epoch`. Like `ancestors`, absent in what was stored below feature level 3. */
   readonly epoch?: number;
-  /** Needs `Feature.recovery`. */
   readonly ancestors?: readonly WireAncestor[];
 }
 
@@ -37,7 +35,7 @@ function ancestryIn({ lineage: replicationId, seed, ancestors = [] }: PartitionM
   return { replicationId: replicationId || seed, ancestors: ancestors.map(ancestorFromWire) };
 }
 
-export function encodeMetadata({ data, committedLsn }: LocalPartition, featureLevel: number): Buffer {
+export function encodeMetadata({ data, committedLsn }: LocalPartition): Buffer {
   const { store, lsn, clockOffsetMs, history } = data;
   const seed = encodeSeed(store.seed).toString("hex");
   const about: PartitionMetadata = {
@@ -47,10 +45,8 @@ export function encodeMetadata({ data, committedLsn }: LocalPartition, featureLe
     settled: committedLsn,
     lineage: history?.replicationId ?? "",
     seed,
-    ...(supports(featureLevel, Feature.recovery) && {
-      epoch: data.epoch,
-      ancestors: history?.ancestors.map(ancestorToWire),
-    }),
+    epoch: data.epoch,
+    ...(history && { ancestors: history.ancestors.map(ancestorToWire) }),
     ...(store.invalidations.last !== 0 && { invalidations: store.invalidations.encode().toString("base64") }),
   };
   return Buffer.from(JSON.stringify(about));

@@ -73,8 +73,7 @@ export class StallGuard {
       others.map(({ id }) =>
         ring.call<{ isSound: boolean }>(id, method, undefined, askTimeoutMs).then(
           ({ isSound }) => isSound,
-          // A release before 0.4.0 can't report its disk's state, and is assumed to be healthy.
-          (error: { code?: string }) => error.code === "METHOD_UNKNOWN",
+          () => false,
         ),
       ),
     );

@@ -126,15 +126,6 @@ test("requests and replies survive encoding and decoding, with the time left rou
   );
 });
 
-test("a SET with an absolute expiry is sent as an atomic batch, because the first releases would keep it if already expired", () => {
-  const sending = { partition: 0, epoch: 1, leftMs: 1, sequence: 1, oldest: 1, trace: undefined };
-  const codeOf = (expiry: number): number => {
-    const set = setOf(Buffer.from("key"), Buffer.from("value"), expiry);
-    return decodeRequest(encodeRequest(set, sending)).request.code;
-  };
-  expect([0, -60_000, 1].map(codeOf)).toEqual([Code.set, Code.set, atomicBatchCode]);
-});
-
 test("a write's result can be rebuilt from its deduplication record", () => {
   const cases: readonly (readonly [Request, Result, Plain])[] = [
     [setOf(Buffer.from("k"), Buffer.from("v")), ok, "OK"],

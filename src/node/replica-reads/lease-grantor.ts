@@ -5,7 +5,6 @@
 
 import { invariant } from "../../base/invariant.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
@@ -52,9 +51,7 @@ export class LeaseGrantor {
 
   #grant(request: IncomingRequest): void {
     const ring = this.#ring;
-    const leaseMs = supports(ring.featureLevel, Feature.readLeases)
-      ? Math.max(grantableMs(ring.leaseLeftMs), 0)
-      : 0;
+    const leaseMs = Math.max(grantableMs(ring.leaseLeftMs), 0);
     const leases: PartitionLease[] = [];
     for (const { partition, session } of leaseMs === 0 ? [] : decodeLeaseRequest(request.payload)) {
       const owned = ring.serves(partition) ? this.#partitions.get(partition) : undefined;

@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { systemRuntime } from "../../base/runtime.ts";
-import { thisRelease } from "../../config/release.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { Assignment } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -122,14 +121,6 @@ test("a node that stops reading stops asking for leases", async () => {
     return spy.mock.calls.filter(([, kind]) => kind === PeerKind.readLease).length;
   };
   await expect.poll(renewalsInAWhile).toBe(0);
-});
-
-test("below feature level 4 every read goes to the owner", async () => {
-  const old = await start({ partitions: 12 }, 2, { about: { ...thisRelease, level: 3 } });
-  onTestFinished(() => old.close());
-  const reader = old.cache();
-  const key = replicatedKey(reader);
-  for (let i = 0; i < 20; i++) expect(await sourcesOf(() => reader.get(key), reader)).toEqual(["remote"]);
 });
 
 test("entries that are read only at replicas survive eviction", async () => {

@@ -1,7 +1,6 @@
 /** Finds the replica that can answer a library read, and keeps its lease renewed for as long as there are reads. */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { Code, type Request } from "../../engine/keyspace/operation.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
@@ -84,12 +83,9 @@ export class ReplicaReader {
 
   /** The incarnation that this node's replica of the partition follows; undefined if it has none that could answer reads. */
   #ownerOf(partition: number): string | undefined {
-    const { replicas, ring } = this.#options;
-    const replica = replicas.get(partition);
+    const replica = this.#options.replicas.get(partition);
     const isUsable = replica?.isComplete === true && replica.from !== "" && replica.born !== undefined;
-    return isUsable && !this.#isClosed && supports(ring.featureLevel, Feature.readLeases)
-      ? replica.from
-      : undefined;
+    return isUsable && !this.#isClosed ? replica.from : undefined;
   }
 
   /** Ends all leases permanently. Must be called before other nodes may consider this node gone. */

@@ -1,8 +1,7 @@
 /** Decides when this node may delete a replica that the partition map no longer assigns to it. */
 import { type Runtime, sleep } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
-import { aboutOf, type Member, memberOf, namedIn } from "../../ring/partition-map/partition-map.ts";
+import { type Member, memberOf, namedIn } from "../../ring/partition-map/partition-map.ts";
 import type { Position } from "../../ring/partition-map/position.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
@@ -98,9 +97,6 @@ export class ReplicaRetention {
   }
 
   async #removeByAncestry(partition: number, replica: Replica, owner: Member): Promise<void> {
-    // An owner of an earlier release can't report its ancestry, so the replica stays until the owner is
-    // upgraded.
-    if (!supports(aboutOf(owner).level, Feature.recovery)) return;
     const answer = await this.#ask(owner, TransferStage.ancestry, partition, replica);
     if (answer === undefined || answer.equals(no)) return;
     const { replicas } = this.#options;

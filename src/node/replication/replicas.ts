@@ -4,7 +4,6 @@
  */
 import { crc32 } from "node:zlib";
 import { messageOf } from "../../base/errors.ts";
-import { Feature } from "../../config/features.ts";
 import type { JournalWaiter } from "../../disk/journal.ts";
 import { clockOffsetMs } from "../../engine/keyspace/expiry.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
@@ -310,7 +309,7 @@ export class Replicas {
     if (step === TransferStage.needed) return this.#options.needs(partition, since, session) ? yes : no;
     if (step === TransferStage.ancestry) {
       const ancestry = this.#options.ancestry(partition);
-      return ancestry === undefined ? no : encodeAncestry(ancestry, Feature.recovery);
+      return ancestry === undefined ? no : encodeAncestry(ancestry);
     }
     const replica = this.#replicas.get(partition);
     const isOlder = since < Math.max(replica?.since ?? 0, this.#options.since(partition));
@@ -416,7 +415,7 @@ export class Replicas {
     const begun = new Replica({ store, dedupRecords, history }, since, from, session);
     begun.lsn = lsn;
     begun.epoch = since;
-    begun.clockOffsetMs = nowMs === undefined ? 0 : clockOffsetMs(nowMs, wallMs());
+    begun.clockOffsetMs = clockOffsetMs(nowMs, wallMs());
     begun.ownerOffsetMs = ownerOffsetMs;
     this.#set(partition, begun);
   }

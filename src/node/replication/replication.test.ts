@@ -200,7 +200,6 @@ class Owner {
       data,
       tail,
     );
-    this.owned.mayPatch = true;
     this.peers = network.peersOf(id);
   }
 
@@ -501,7 +500,7 @@ describe("replication of a partition", () => {
       partition,
       since: 1,
       session: 9,
-      body: encodeBegin({ lsn: 0, seed: { low: 1, high: 2 }, nowMs: 0, entries: 0 }),
+      body: encodeBegin({ lsn: 0, seed: { low: 1, high: 2 }, nowMs: 0, entries: 0, clockOffsetMs: 0 }),
     };
     expect(node.serve("a", PeerKind.handoff, encodeMessage(begin))).toEqual(no);
   });
@@ -518,7 +517,7 @@ describe("replication of a partition", () => {
           partition,
           since: 1,
           session,
-          body: encodeBegin({ lsn: 0, seed: { low: 1, high: 2 }, nowMs: 0, entries: 0 }),
+          body: encodeBegin({ lsn: 0, seed: { low: 1, high: 2 }, nowMs: 0, entries: 0, clockOffsetMs: 0 }),
         }),
       );
     begin(2);

@@ -1,7 +1,6 @@
 /** The interface through which partitions are persisted. `node/persistence/` implements it. */
 
 import type { JournalWaiter } from "../../disk/journal.ts";
-import type { PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partition } from "../partition/partition.ts";
 import type { OneWrite, WritePosition } from "../protocol/write-wire.ts";
@@ -16,8 +15,8 @@ export interface LocalPartition {
 export interface Saver {
   /** Whether the disk is full, so that writes that add data must be refused. */
   readonly isFull: boolean;
-  /** Sets the function that finds a partition's complete local data, whether owned or a replica. `ring` gives the feature level. */
-  serve(ring: { readonly map: PartitionMap }, find: (partition: number) => LocalPartition | undefined): void;
+  /** Sets the function that finds a partition's complete local data, whether owned or a replica. */
+  serve(find: (partition: number) => LocalPartition | undefined): void;
   /** Starts journaling a partition that this node now owns. `isNew` means that it starts empty. */
   follow(owned: OwnedPartition, isNew: boolean): void;
   /**

@@ -3,7 +3,6 @@
  * {@link file://../protocol/write-wire.ts}. All integers are big-endian.
  */
 
-import { Feature, supports } from "../../config/features.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import type { StoredEntry } from "../../storage/access.ts";
 import { encodeSeed, type HashSeed, seedBytes, seedOf } from "../../storage/hash.ts";
@@ -13,21 +12,17 @@ import { ancestorFromWire, ancestorToWire, type WireAncestor } from "../partitio
 export const TransferStage = {
   /**
    * Starts a full sync, which replaces any existing replica: u48 LSN, f64 time on the partition's expiry
-   * clock, 8 bytes hash seed, u48 number of entries, f64 clock offset, replication ID. 0.1.0 sends only the
-   * LSN and the seed.
+   * clock, 8 bytes hash seed, u48 number of entries, f64 clock offset, replication ID.
    */
   begin: 1,
   /** Records of the snapshot: deduplication records, invalidations and, in a delta sync, changed entries. */
   records: 2,
   /**
    * Ends the snapshot: u48 LSN, u48 entries, u32 checksum of all records and images, u48 committed LSN, u48
-   * `Partition.born` (from 0.2.0).
+   * `Partition.born`.
    */
   final: 3,
-  /**
-   * A new owner takes over an existing replica: u48 `Partition.born` (from 0.2.0). The reply is
-   * {@link encodePosition}.
-   */
+  /** A new owner takes over an existing replica: u48 `Partition.born`. The reply is {@link encodePosition}. */
   resume: 4,
   /**
    * Repair records that bring the replica to the new owner's state, including all deduplication records. The
@@ -49,11 +44,11 @@ export const TransferStage = {
   offer: 10,
   /** Like `begin`, but starts a delta sync: the retained replica stays, and the changes follow as records. */
   beginDelta: 11,
-  /** Needs `Feature.recovery`. Asks the owner for {@link encodeAncestry}; it answers `no` unless it serves the partition. */
+  /** Asks the owner for {@link encodeAncestry}; it answers `no` unless it serves the partition. */
   ancestry: 12,
-  /** Needs `Feature.recovery`. After `resume`: the replica equals the new owner's data, and adopts its epoch. */
+  /** After `resume`: the replica equals the new owner's data, and adopts its epoch. */
   matched: 13,
-  /** Needs `Feature.syncReservation`. Before `begin`: reserves memory, see {@link encodeSize}. Answers {@link noRoom} if there is none. */
+  /** Before `begin`: reserves memory, see {@link encodeSize}. Answers {@link noRoom} if there is none. */
   reserve: 14,
 } as const;
 
@@ -127,24 +122,17 @@ export function decodeSize(body: Buffer): ReplicaSize {
 export interface Begin {
   /** The replication ID: see `History`. Absent if the partition has no history. */
   readonly replicationId?: string | undefined;
-  /** The number of entries, or 0 if it is unknown. */
+  /** The number of entries. */
   readonly entries: number;
   readonly lsn: number;
   readonly seed: HashSeed;
-  /** Milliseconds since 1970 on the partition's expiry clock. If absent, the receiver uses its own clock. */
-  readonly nowMs?: number;
-  /** How far the partition's clock is ahead of the owner's wall clock. Absent if unknown. */
-  readonly clockOffsetMs?: number;
+  /** Milliseconds since 1970 on the partition's expiry clock. */
+  readonly nowMs: number;
+  /** How far the partition's clock is ahead of the owner's wall clock. */
+  readonly clockOffsetMs: number;
 }
 
-export function encodeBegin({
-  lsn,
-  seed,
-  nowMs,
-  entries,
-  clockOffsetMs = 0,
-  replicationId = "",
-}: Begin & { nowMs: number }): Buffer {
+export function encodeBegin({ lsn, seed, nowMs, entries, clockOffsetMs, replicationId = "" }: Begin): Buffer {
   const numbers = Buffer.allocUnsafe(numberBytes + timeBytes);
   const more = Buffer.allocUnsafe(numberBytes + timeBytes);
   more.writeUIntBE(entries, 0, numberBytes);
@@ -157,8 +145,6 @@ export function encodeBegin({
 /** Throws a RangeError if it is too short. */
 export function decodeBegin(body: Buffer): Begin {
   const lsn = body.readUIntBE(0, numberBytes);
-  if (body.length === numberBytes + seedBytes)
-    return { lsn, seed: seedOf(body.subarray(numberBytes)), entries: 0 };
   const nowMs = body.readDoubleBE(numberBytes);
   const seedFrom = numberBytes + timeBytes;
   const seed = seedOf(body.subarray(seedFrom, seedFrom + seedBytes));
@@ -171,25 +157,17 @@ export function decodeBegin(body: Buffer): Begin {
 
 interface WireAncestry {
   readonly lineage: string;
-  /** Needs `Feature.recovery`. */
-  readonly ancestors?: readonly WireAncestor[];
-  /** Level 2 knows only the parent, and not its position. */
-  readonly before?: Pick<WireAncestor, "lineage" | "settled"> | undefined;
+  readonly ancestors: readonly WireAncestor[];
 }
 
-/** `level` is the highest feature level that the receiver supports. */
-export function encodeAncestry({ replicationId, ancestors }: Ancestry, level: number): Buffer {
-  const before = ancestors[0] && { lineage: ancestors[0].replicationId, settled: ancestors[0].committedLsn };
-  const wire: WireAncestry = supports(level, Feature.recovery)
-    ? { lineage: replicationId, ancestors: ancestors.map(ancestorToWire) }
-    : { lineage: replicationId, before };
+export function encodeAncestry({ replicationId, ancestors }: Ancestry): Buffer {
+  const wire: WireAncestry = { lineage: replicationId, ancestors: ancestors.map(ancestorToWire) };
   return Buffer.from(JSON.stringify(wire));
 }
 
 export function decodeAncestry(body: Buffer): Ancestry {
-  const { lineage: replicationId, ancestors, before } = JSON.parse(body.toString("utf8")) as WireAncestry;
-  const listed = ancestors ?? (before ? [{ ...before, epoch: 0, lsn: before.settled }] : []);
-  return { replicationId, ancestors: listed.map(ancestorFromWire) };
+  const { lineage: replicationId, ancestors } = JSON.parse(body.toString("utf8")) as WireAncestry;
+  return { replicationId, ancestors: ancestors.map(ancestorFromWire) };
 }
 
 export interface Fixed {
@@ -214,7 +192,7 @@ export interface Final {
   readonly entries: number;
   readonly checksum: number;
   readonly committedLsn: number;
-  /** See `Partition.born`. Undefined if the owner's release doesn't send it. */
+  /** See `Partition.born`. */
   readonly born: number | undefined;
 }
 
@@ -225,8 +203,8 @@ export function encodeBorn(born: number): Buffer {
   return body;
 }
 
-export function decodeBorn(body: Buffer): number | undefined {
-  return body.length < numberBytes ? undefined : body.readUIntBE(0, numberBytes);
+export function decodeBorn(body: Buffer): number {
+  return body.readUIntBE(0, numberBytes);
 }
 
 export function encodeFinal({ lsn, entries, checksum, committedLsn, born = 0 }: Final): Buffer {
@@ -240,12 +218,11 @@ export function encodeFinal({ lsn, entries, checksum, committedLsn, born = 0 }: 
 }
 
 export function decodeFinal(body: Buffer): Final {
-  const committedLsn = body.length < 22 ? 0 : body.readUIntBE(16, 6);
   return {
     lsn: body.readUIntBE(0, 6),
     entries: body.readUIntBE(6, 6),
     checksum: body.readUInt32BE(12),
-    committedLsn,
+    committedLsn: body.readUIntBE(16, 6),
     born: decodeBorn(body.subarray(22)),
   };
 }

@@ -6,18 +6,15 @@
 import { crc32 } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { hasDisk } from "../../ring/partition-map/disks.ts";
-import { aboutOf } from "../../ring/partition-map/partition-map.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { ReplicaStream } from "../partition/followers/replica-stream.ts";
 import type { History } from "../partition/history.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
-import { encodeLegacyBegin } from "./legacy-begin.ts";
 import type { ReplicaLink } from "./replica-link.ts";
 import type { SyncScheduler } from "./sync-scheduler.ts";
 import {
@@ -84,7 +81,6 @@ export async function syncReplica(options: TransferOptions): Promise<void> {
 export async function reserve(options: TransferOptions): Promise<void> {
   const { peers, owned, stream } = options;
   const { to, session } = stream;
-  if (!supports(aboutOf(to).level, Feature.syncReservation)) return;
   const { partition, since } = owned;
   const { replicaBytes, exemptBytes } = owned.data.store;
   const body = encodeSize({ sizeBytes: replicaBytes, exemptBytes });
@@ -102,15 +98,12 @@ async function runSync(options: TransferOptions): Promise<void> {
   const { store, dedupRecords, clockOffsetMs, history } = owned.data;
   // A recently stopped node needs only a delta. The offer also gives a future owner the partition's
   // ancestors.
-  const takesOffer = hasDisk(stream.to) || supports(aboutOf(stream.to).level, Feature.recovery);
-  const before = takesOffer && history !== undefined ? await offered(options, history) : "none";
+  const before = history !== undefined ? await offered(options, history) : "none";
   const found = typeof before === "object" ? before : undefined;
   const removed = found && history?.removals.after(found.lsn);
   const snapshot = new Snapshot(options);
   const nowMs = options.runtime.wallMs() + clockOffsetMs;
-  // A member without `about` may run 0.1.0.
-  const encode = stream.to.about === undefined ? encodeLegacyBegin : encodeBegin;
-  const begin = encode({
+  const begin = encodeBegin({
     lsn: owned.data.lsn,
     seed: store.seed,
     nowMs,
@@ -178,7 +171,7 @@ async function offered(
   history: History,
 ): Promise<{ lsn: number; keys: Buffer[] } | "forgotten" | "none"> {
   const { partition, since } = owned;
-  const body = encodeAncestry(history, aboutOf(stream.to).level);
+  const body = encodeAncestry(history);
   const question = encodeMessage({
     step: TransferStage.offer,
     partition,
@@ -405,7 +398,7 @@ async function attempt({ peers, owned, stream }: TransferOptions): Promise<boole
     }
     const fixed = encodeFixed({ lsn: data.lsn, fixes: sent });
     if (!(await ask(TransferStage.fixed, fixed)).equals(yes)) return false;
-  } else if (hasDisk(to) && supports(aboutOf(to).level, Feature.recovery)) {
+  } else if (hasDisk(to)) {
     // Not awaited, because the first write has the same effect on the replica.
     ask(TransferStage.matched, noBytes).catch(() => undefined);
   }

@@ -8,7 +8,6 @@ import { RecordedSpans } from "../../../tests/support/recorded-spans.ts";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
-import { thisRelease } from "../../config/release.ts";
 import {
   atomicBatchCode,
   Code,
@@ -215,18 +214,6 @@ test("calls of the library take effect in their order, also around an invalidati
   ]);
 });
 
-test("an owner that knows no frames is sent single commands, in order", async () => {
-  const old = await MemoryCluster.start({}, 2, { about: { ...thisRelease, protocols: [2, 3], level: 3 } });
-  onTestFinished(() => old.close());
-  const { sent } = spyOnCalls(old);
-  const cache = old.cache();
-  const sums = await Promise.all(
-    keysOf("old").map((key) => Promise.all([1, 2, 3].map((by) => cache.increment(String(key), by)))),
-  );
-  expect(new Set(sums.map(String))).toEqual(new Set(["1,3,6"]));
-  expect(new Set(sent())).toEqual(new Set([PeerKind.command]));
-});
-
 test("neither a read nor a write overtakes an earlier write", async () => {
   for (const key of keysOf("order").slice(0, 20)) {
     const append = operation(Code.append, [key], { value: Buffer.from("0") });
@@ -257,7 +244,7 @@ test("when the reply is lost, each request is retried, executed once, and has it
   }
 });
 
-test("a read that is retried alone after a later write has its first result, in a form that older owners keep whole", async () => {
+test("a read that is retried alone after a later write has its first result", async () => {
   const { ring } = cluster.nodes[0]!;
   const key = keysOf("alone").find((one) => {
     const { owner, replicas } = ring.map.assignments[ring.partitionFor(one)]!;
@@ -268,7 +255,7 @@ test("a read that is retried alone after a later write has its first result, in 
   const codes: number[] = [];
   spy.mockImplementation((peer, kind, payload, timeoutMs, handler) => {
     const lose = () => {
-      const withoutFrames = vi.spyOn(ring, "featureLevel", "get").mockReturnValue(1);
+      const withoutFrames = vi.spyOn(ring.relay, "reaches").mockReturnValue(false);
       onTestFinished(() => withoutFrames.mockRestore());
       handler.failed(new RingcacheError("LINK_LOST", "cut", { outcome: "unknown" }));
     };

@@ -28,10 +28,9 @@ const deadlineMs = 5_000;
 const remove = ofKey(Code.delete, Buffer.from("k"));
 const linkLost = new RingcacheError("LINK_LOST", "the link was lost", { outcome: "unknown" });
 
-/** The ring as node `a` sees it. Node `b` owns everything. */
+/** The ring as node `a` sees it. Node `b` owns everything, and each request to it travels alone. */
 class FakeRing {
   incarnation = a.incarnation;
-  featureLevel = 3;
   readonly nodeId = a.id;
   readonly config = { partitions: 1, requestDeadlineMs: deadlineMs };
   readonly map: PartitionMap = {
@@ -45,6 +44,7 @@ class FakeRing {
   readonly sent: SentRequest[] = [];
   readonly relay = {
     handle: (): void => {},
+    reaches: (): boolean => false,
     call: (_to: unknown, _kind: unknown, frame: Buffer, _ms: unknown, handler: CallHandler): void => {
       this.calls.push(handler);
       this.sent.push(decodeRequest(Buffer.from(frame)));
@@ -106,19 +106,6 @@ test("a write keeps its first origin and number however often its node is fenced
   expect(ring.sent).toMatchObject(origins.map((origin) => ({ origin, sequence: 1 })));
   ring.calls[2]!.reply(absentAnswer);
   expect(answers).toEqual([0]);
-});
-
-test("below feature level 3, a write that was sent under an earlier incarnation isn't sent again", async () => {
-  const { ring, runtime, answers } = setUp();
-  ring.featureLevel = 2;
-  // The node became another incarnation, and that is why its links broke.
-  ring.incarnation = "a2";
-  ring.calls[0]!.failed(linkLost);
-  await runtime.advance(100);
-  expect(ring.calls).toHaveLength(1);
-  await runtime.advance(deadlineMs);
-  expect(ring.calls).toHaveLength(1);
-  expect(answers).toMatchObject([{ code: "LINK_LOST", outcome: "unknown" }]);
 });
 
 test("a routed operation is counted once under its API, and timed across all attempts", async () => {

@@ -6,7 +6,6 @@ import { ask } from "../../../tests/support/node/ask.ts";
 import { RecordedSpans } from "../../../tests/support/recorded-spans.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import { defaultNodeConfig } from "../../config/config.ts";
-import { thisRelease } from "../../config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../../engine/keyspace/operation.ts";
 import { Cache } from "../../library/cache.ts";
@@ -18,10 +17,14 @@ import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
 import { CacheNode } from "../node.ts";
+import { ReplicaReader } from "../replica-reads/replica-reader.ts";
 
 let exporter: RecordedSpans;
 const nodes: CacheNode[] = [];
 let cache: Cache<Uint8Array>;
+
+let stopMocking: () => void;
+afterAll(() => stopMocking());
 
 beforeAll(async () => {
   // OpenTelemetry is not set up yet.
@@ -29,13 +32,14 @@ beforeAll(async () => {
   exporter = new RecordedSpans();
   const spans = await findSpans(silentLog);
   expect(spans).toBeDefined();
+  // Without reads at replicas, every operation on a key of b is routed.
+  const withoutLeases = vi.spyOn(ReplicaReader.prototype, "leaseFor").mockReturnValue(undefined);
+  stopMocking = () => withoutLeases.mockRestore();
   const store = new MemoryStore(runtime);
   const transport = new MemoryTransport(runtime);
   const start = (node: string): Promise<CacheNode> =>
     CacheNode.start({
       config: { ...defaultNodeConfig, node, partitions: 4, peerHost: "h", advertiseHost: "h" },
-      // Without reads at replicas, every operation on a key of b is routed.
-      about: { ...thisRelease, level: 3 },
       coordination: new MemoryCoordination(store),
       runtime,
       transport,

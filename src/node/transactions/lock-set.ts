@@ -21,7 +21,6 @@ import type { LockScope } from "./lock-scope.ts";
 
 /** How long a transaction waits for a lock while it holds others. It doubles after each timeout, for slow networks. */
 const holdingWaitMs = backoff({ firstMs: 250, maxMs: 1_000 });
-const rollbackAtOnce = operation(Code.rollback, []);
 /** A page takes the owner and its replicas about 10 ms. */
 const rollbackInPages = operation(Code.rollback, [], { keysPerPage: 2_048 });
 
@@ -30,8 +29,6 @@ export interface LockContext {
   readonly leaseMs: number;
   /** This node has left the cluster, so its locks expire unless renewed within {@link departedLeaseMs}. */
   readonly hasLeft: boolean;
-  /** All members know `TokenOptions`. */
-  readonly hasTokenOptions: boolean;
   readonly extension: DeadlineExtension;
   newName(): Buffer;
   /** Resolves with the last result, or with the error. */
@@ -139,16 +136,11 @@ export class LockSet {
     );
   }
 
-  get hasTokenOptions(): boolean {
-    return this.#context.hasTokenOptions;
-  }
-
   /** Whether the writes under the partition's lock were undone. */
   async rollBack(partition: number): Promise<boolean> {
-    const rollback = this.hasTokenOptions ? rollbackInPages : rollbackAtOnce;
     for (;;) {
       this.hasProgressed = true;
-      const result = await this.#context.send(underLock(this.#locks.get(partition)!, [rollback]));
+      const result = await this.#context.send(underLock(this.#locks.get(partition)!, [rollbackInPages]));
       if (result !== Compensated.partly) return result === Compensated.whole;
     }
   }

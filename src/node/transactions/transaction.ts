@@ -136,7 +136,6 @@ export class Transaction {
    * is locked later turns out to have seen a later time, the transaction restarts.
    */
   async chooseTime(choose: (earliestMicros: number) => number): Promise<number> {
-    if (!this.#locks.hasTokenOptions) return choose(0);
     const earliestMicros = await this.#locks.readClock();
     if (earliestMicros === undefined) this.#restart(lockLost());
     this.lastMicros = choose(Math.max(earliestMicros ?? 0, this.lastMicros + 1));
@@ -207,7 +206,7 @@ export class Transaction {
   }
 
   get #isLong(): boolean {
-    return this.#extensionWaitMs !== undefined && this.#locks.hasTokenOptions;
+    return this.#extensionWaitMs !== undefined;
   }
 
   /** `newSlots` are slots to which the owner should extend the lock. */
@@ -215,7 +214,7 @@ export class Transaction {
     const { partition } = lock;
     const writes = Number(mayChange(request));
     const commitsLater = this.#isLong && this.movesInFlight === 0;
-    const isSpeculative = writes > 0 && this.attempts.isSpeculative && this.#locks.hasTokenOptions;
+    const isSpeculative = writes > 0 && this.attempts.isSpeculative;
     const flags =
       (this.#isLong ? TokenFlag.long : 0) |
       (commitsLater ? TokenFlag.commitLater : 0) |

@@ -1,7 +1,6 @@
 /** Runs work on several partitions in isolation, by two-phase locking of slots: see `docs/contributing/internals/transactions.md`. */
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { AtomicBatch } from "../../engine/keyspace/operation.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { DeadlineExtension } from "../routing/deadline-extension.ts";
@@ -37,10 +36,6 @@ export class Transactions implements LockContext {
 
   get hasLeft(): boolean {
     return this.#router.ring.state === "left";
-  }
-
-  get hasTokenOptions(): boolean {
-    return supports(this.#router.ring.featureLevel, Feature.tokenOptions);
   }
 
   get isIdle(): boolean {

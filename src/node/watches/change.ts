@@ -47,7 +47,7 @@ export interface Filter {
   /** Requests keyspace events instead of the other kinds of change. Gaps are still reported. */
   readonly events?: boolean;
   /**
-   * With the empty prefix. Given `Feature.losslessWatches`, neither a burst nor a planned move causes a gap, and new expiries are
+   * With the empty prefix. Neither a burst nor a planned move causes a gap, and new expiries are
    * reported too.
    */
   readonly isLossless?: boolean | undefined;

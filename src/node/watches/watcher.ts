@@ -6,7 +6,6 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { Queue } from "../../base/queue.ts";
 import { type Runtime, settledWithin, sleep, type Timer } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import {
   isDifferentCluster,
   livingMembers,
@@ -94,8 +93,6 @@ export class Watcher {
       this.#hasPendingGap = true;
     }
     this.#findSources();
-    // The owners must not have to wait for the next poll to learn that the feeds are now lossless.
-    if (map.featureLevel !== previous.featureLevel) void this.catchUp(answerMsMax);
   }
 
   /** The next change, or undefined once this is closed. Throws OVERLOADED if an owner has too many watchers. */
@@ -164,7 +161,7 @@ export class Watcher {
   }
 
   get #isLossless(): boolean {
-    return this.#sharedId !== undefined && supports(this.#options.ring.featureLevel, Feature.losslessWatches);
+    return this.#sharedId !== undefined;
   }
 
   #isWanted(source: Source): boolean {
@@ -307,7 +304,7 @@ export class Watcher {
     const { feeds, filter, ring } = this.#options;
     const request = this.#isLossless
       ? { id, step, filter, after, watcher: ring.incarnation }
-      : { id, step, filter: { ...filter, isLossless: undefined }, after };
+      : { id, step, filter, after };
     return new Promise((resolve, reject) => {
       if (member.id === ring.nodeId) {
         feeds.handle(request, resolve);

@@ -1,7 +1,5 @@
 /** A node's watch support: the feeds that it serves as an owner, and its own watchers. */
-import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { livingMembers } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Partitions } from "../partition/partitions.ts";
@@ -29,13 +27,7 @@ export class Watches {
     });
   }
 
-  /** Throws UPGRADE_INCOMPLETE. */
   open(filter: Filter): Watcher {
-    if (!supports(this.#ring.featureLevel, Feature.watches)) {
-      const message =
-        "the cluster may have nodes of an older release that doesn't support watches: see `ringcache upgrade`";
-      throw new RingcacheError("UPGRADE_INCOMPLETE", message);
-    }
     const watcher = new Watcher({
       ring: this.#ring,
       runtime: this.#runtime,

@@ -17,7 +17,6 @@ export const FlowNotice = {
 } as const;
 
 export interface FlowControl {
-  isEnabled(): boolean;
   /**
    * The kinds of calls whose requests are offered, and of those whose replies are. None may be ordered. The link takes
    * ownership of their large immutable payloads, and frees them once they are sent.

@@ -22,9 +22,9 @@ export const FrameType = {
   refusal: 6,
   large: 7,
   part: 8,
-  /** A reply that is followed by more replies to the same call. From protocol version 4. */
+  /** A reply that is followed by more replies to the same call. */
   partial: 9,
-  /** A request that gets no reply. From protocol version 4. */
+  /** A request that gets no reply. */
   notice: 10,
 } as const;
 export type FrameType = (typeof FrameType)[keyof typeof FrameType];
@@ -43,39 +43,16 @@ export const Refusal = {
   unknown: 3,
 } as const;
 
-/**
- * Protocol version 2 is that of 0.1.0. It sends every payload as a single frame, and closes the link on a request of a later kind or on
- * a refusal.
- */
-const kindOfVersion2Max = 9;
-const frameOfVersion2BytesMax = 17 * 1024 * 1024;
-
-/** The largest frame on an authenticated link of that protocol version. */
-export function frameSizeBytesMaxOf(version: number): number {
-  return version === 2 ? frameOfVersion2BytesMax : frameSizeBytesMax;
-}
-
 /** The error for a request that `node` doesn't support because it runs an older release. */
 export function unknownRequest(node: string): RingcacheError {
   return new RingcacheError("METHOD_UNKNOWN", `${node} runs a release that doesn't support this request`);
 }
 
-/**
- * Returns the error that prevents sending this request to `node` with that protocol version, if any.
- * `version` is 0 until it has been negotiated.
- */
-export function unsendableError(
-  node: string,
-  version: number,
-  kind: number,
-  sizeBytes: number,
-): RingcacheError | undefined {
-  const sizeBytesMax = version === 2 ? frameOfVersion2BytesMax - headerBytes : payloadSizeBytesMax;
-  if (sizeBytes > sizeBytesMax) {
-    const message = `a request of ${sizeBytes} bytes; at most ${sizeBytesMax} can be sent`;
-    return new RingcacheError("VALUE_TOO_LARGE", message);
-  }
-  return version === 2 && kind > kindOfVersion2Max ? unknownRequest(node) : undefined;
+/** The error for a request that is too large to send; undefined for any other. */
+export function oversizeError(sizeBytes: number): RingcacheError | undefined {
+  if (sizeBytes <= payloadSizeBytesMax) return undefined;
+  const message = `a request of ${sizeBytes} bytes; at most ${payloadSizeBytesMax} can be sent`;
+  return new RingcacheError("VALUE_TOO_LARGE", message);
 }
 
 const prefixBytes = 4;

@@ -6,11 +6,11 @@ import { Offers } from "./offers.ts";
 const large = Buffer.alloc(2_000_000);
 const offer = [FrameType.notice, 4];
 
-function link(isEnabled = true) {
+function link() {
   const sent: number[][] = [];
   const offers = new Offers(
     FlowNotice.replyOffer,
-    () => isEnabled,
+    () => true,
     (type, _kind, _callId, { length }) => void sent.push([type, length]),
   );
   return { sent, offers };
@@ -35,10 +35,4 @@ test("only one medium payload per megabyte waits for a grant", () => {
     offers.granted(id);
   }
   expect(sent.filter(([type]) => type === FrameType.notice)).toHaveLength(2);
-});
-
-test("nothing is offered below the feature level of flow control", () => {
-  const { sent, offers } = link(false);
-  offers.write(FrameType.reply, 1, 7, large, true);
-  expect(sent).toEqual([[FrameType.reply, large.length]]);
 });

@@ -1,3 +1,4 @@
+/** Decides for each of the application's statements whether it may use the cache. Loaded lazily by `QueryCache.attach`. */
 import { type Runtime, settledWithin, type Timer } from "../../base/runtime.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { versionSql } from "../analysis/definitions-sql.ts";

@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { systemRuntime } from "../../base/runtime.ts";
+import { thisRelease } from "../../config/release.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { Peers } from "../../peers/peers.ts";
 import { silentLog } from "../../telemetry/log.ts";
@@ -17,7 +18,16 @@ class Node {
 
   constructor(id: string) {
     const identity = { id, incarnation: `${id}1` };
-    this.member = { ...identity, host: "h", port: 0, http: "", zone: "", leaving: false, dead: "" };
+    this.member = {
+      ...identity,
+      host: "h",
+      port: 0,
+      http: "",
+      zone: "",
+      leaving: false,
+      dead: "",
+      about: thisRelease,
+    };
     this.peers = new Peers({
       ...{ runtime: systemRuntime, transport: network, log: silentLog, clusterName: "p" },
       self: identity,

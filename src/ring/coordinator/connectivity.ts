@@ -48,8 +48,6 @@ export class Connectivity {
     try {
       found = String(await peers.requestPromise(newcomer, PeerKind.dialBack, encode(own), checkTimeoutMs));
     } catch (error) {
-      // A 0.1.0 node can't dial back, but the handshake has shown that it is reachable.
-      if (isUnsupported(error)) return "";
       return `${own.id} ${messageOf(error)}. ${this.advice(newcomer, own, isTrustError(error))}`;
     }
     if (found === "alive") return "";
@@ -61,14 +59,8 @@ export class Connectivity {
   async checkFrom(witness: PeerAddress, newcomer: PeerAddress): Promise<string> {
     const { peers, self } = this.#options;
     if (witness.incarnation === self().incarnation) return await this.check(newcomer);
-    try {
-      const timeoutMs = checkTimeoutMs + dialBackTimeoutMs;
-      return String(await peers.requestPromise(witness, PeerKind.meet, encode(newcomer), timeoutMs));
-    } catch (error) {
-      // A 0.1.0 node can't be a witness, so this node checks in its place.
-      if (isUnsupported(error)) return await this.check(newcomer);
-      throw error;
-    }
+    const timeoutMs = checkTimeoutMs + dialBackTimeoutMs;
+    return String(await peers.requestPromise(witness, PeerKind.meet, encode(newcomer), timeoutMs));
   }
 
   /** Advises the operator on a failed check, without a final period. Names both nodes, as either may be at fault. */
@@ -81,10 +73,6 @@ export class Connectivity {
       `If ${member.id} doesn't belong in this cluster, run \`ringcache remove ${member.id} ${this.#options.clusterFlags}\``
     );
   }
-}
-
-function isUnsupported(error: unknown): boolean {
-  return error instanceof RingcacheError && error.code === "METHOD_UNKNOWN";
 }
 
 /** Whether a connection reached the right address, but failed because the secrets or certificates differ. */

@@ -6,9 +6,7 @@ import type { Coordinator } from "./coordinator.ts";
 
 export const planMethod = "ring.plan";
 export const forgetMethod = "ring.forget";
-/** Served since 0.2.0. */
 export const finishUpgradeMethod = "ring.finish-upgrade";
-/** Served since 0.2.0. */
 export const changeMethod = "ring.change";
 
 export function serveCoordinator(

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { FaultyBucket } from "../../../tests/support/ring/faulty-bucket.ts";
 import { loneMembership, plainFacts } from "../../../tests/support/ring/membership.ts";
-import { type About, firstReleases, thisRelease } from "../../config/release.ts";
+import { thisRelease } from "../../config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -26,8 +26,6 @@ interface Node {
 let runtime: ManualRuntime;
 let store: MemoryStore;
 let backups: number;
-/** The metadata that nodes advertise. */
-let about: About;
 /** Incarnations that aren't admitted. */
 const outside = new Set<string>();
 const nodes: Node[] = [];
@@ -36,7 +34,6 @@ beforeEach(() => {
   runtime = new ManualRuntime();
   store = new MemoryStore(runtime);
   backups = 0;
-  about = thisRelease;
 });
 
 afterEach(() => {
@@ -54,7 +51,16 @@ async function join(id: string, incarnation = `${id}1`): Promise<Node> {
   const [members, ring] = [await open("members"), await open("ring")];
   const common = { runtime, log: silentLog, leaseMs };
   const state = { leaving: false, dead: "" } as const;
-  const self: Member = { id, incarnation, host: "h", port: 1, http: "", zone: "", ...state, about };
+  const self: Member = {
+    id,
+    incarnation,
+    host: "h",
+    port: 1,
+    http: "",
+    zone: "",
+    ...state,
+    about: thisRelease,
+  };
   const mapStore = new MapStore({ bucket: ring, partitions, runtime, log: silentLog, writer: incarnation });
   const membership = loneMembership({ bucket: members, runtime, heartbeatMs, leaseMs, self });
   const coordinator = new Coordinator({
@@ -178,31 +184,24 @@ test("a node creates no new map in a wiped store while a live member knows the o
   expect(ids(b)).toEqual(["b"]);
 });
 
-test.each([
-  [firstReleases, 10],
-  [thisRelease, 2],
-])(
-  "a silent coordinator is replaced after its lease, and marked dead by its successor",
-  async (release, renewals) => {
-    about = release;
-    const [a, b, c] = await ringOf("a", "b", "c");
-    // Count the renewals of the coordinator key, because each is sent to every node.
-    const { writes } = a!.ring;
-    await runtime.advance(10 * heartbeatMs);
-    expect(a!.ring.writes - writes).toBe(renewals);
-    kill(a!);
-    await runtime.advance(leaseMs - heartbeatMs);
-    expect([b!, c!].some((node) => node.coordinator.isCoordinator)).toBe(false);
-    expect(ids(b!)).toContain("a");
-    await runtime.advance(2 * leaseMs);
-    expect([b!, c!].filter((node) => node.coordinator.isCoordinator)).toHaveLength(1);
-    expect(ids(b!)).toEqual(["b", "c"]);
-    expect(
-      b!.mapStore.map.assignments.every((assignment) => assignment.owner !== "a" && assignment.owner !== ""),
-    ).toBe(true);
-    expect(c!.mapStore.map).toEqual(b!.mapStore.map);
-  },
-);
+test("a silent coordinator is replaced after its lease, and marked dead by its successor", async () => {
+  const [a, b, c] = await ringOf("a", "b", "c");
+  // Count the renewals of the coordinator key, because each is sent to every node.
+  const { writes } = a!.ring;
+  await runtime.advance(10 * heartbeatMs);
+  expect(a!.ring.writes - writes).toBe(2);
+  kill(a!);
+  await runtime.advance(leaseMs - heartbeatMs);
+  expect([b!, c!].some((node) => node.coordinator.isCoordinator)).toBe(false);
+  expect(ids(b!)).toContain("a");
+  await runtime.advance(2 * leaseMs);
+  expect([b!, c!].filter((node) => node.coordinator.isCoordinator)).toHaveLength(1);
+  expect(ids(b!)).toEqual(["b", "c"]);
+  expect(
+    b!.mapStore.map.assignments.every((assignment) => assignment.owner !== "a" && assignment.owner !== ""),
+  ).toBe(true);
+  expect(c!.mapStore.map).toEqual(b!.mapStore.map);
+});
 
 test("a coordinator whose crash is proven is replaced and marked dead immediately", async () => {
   const [a, b] = await ringOf("a", "b");

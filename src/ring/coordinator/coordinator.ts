@@ -15,7 +15,7 @@ import { GatheredChanges } from "../ownership/gathered-changes.ts";
 import { hasDisk, withoutDisk } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
-import { Upgrade } from "../partition-map/upgrade.ts";
+import { logRaisedLevel, Upgrade, withStartLevel } from "../partition-map/upgrade.ts";
 import { plan } from "../placement/plan.ts";
 import type { MemberAdmission } from "./admission.ts";
 import { GracePeriods, type GracePeriodsOptions } from "./grace-periods.ts";
@@ -261,6 +261,7 @@ export class Coordinator {
         if (mapStore.map === previousMap) continue;
         this.#plannedAtMs = this.#options.runtime.monotonicMs();
         logMap(this.#options.log, mapStore.map, previousMap);
+        logRaisedLevel(this.#options.log, mapStore.map, previousMap);
       } while (this.#planAgain && !this.#stopped);
     } catch (error) {
       this.#dirty = true;
@@ -284,9 +285,9 @@ export class Coordinator {
       return undefined;
     }
     const input = this.#grace.review(map, this.#admittedMembers(map), disks, this.#options.mapStore.newerMap);
-    return (
-      input && plan(map, input.members, { ...input, replicaCount, disks, separated: separations(reports) })
-    );
+    const next =
+      input && plan(map, input.members, { ...input, replicaCount, disks, separated: separations(reports) });
+    return next && withStartLevel(next, map, membership.clients());
   }
 
   #isAboutToBeMarkedDead(member: Member): boolean {

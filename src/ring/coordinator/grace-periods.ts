@@ -1,18 +1,10 @@
 /** Times the coordinator's waits for members that may return with data, and turns them into the planner's input. */
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { type Absence, allowsRestart, decideHolder, type Verdicts } from "../decisions/partitions.ts";
 import { type DiskReport, hasDisk, retainedDataOf } from "../partition-map/disks.ts";
 import { describeNewerMap, type NewerMap } from "../partition-map/newer-map.ts";
-import {
-  aboutOf,
-  featureLevelOf,
-  holds,
-  isHeldBy,
-  type Member,
-  type PartitionMap,
-} from "../partition-map/partition-map.ts";
+import { aboutOf, holds, isHeldBy, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { isOnStandby } from "../partition-map/standby.ts";
 import { type MemberStates, memberStatesOf } from "../placement/member-states.ts";
 import { lacksDiskReports } from "../placement/resumption.ts";
@@ -72,10 +64,7 @@ export class GracePeriods {
       return void this.#replanLater();
     }
     // The plan that admits a node also resumes its partitions, so restarted nodes wait together for the other disks.
-    const isCollecting =
-      supports(featureLevelOf(map), Feature.recovery) &&
-      lacksDiskReports(map, states) &&
-      this.#continueWait("disks", leaseMs);
+    const isCollecting = lacksDiskReports(map, states) && this.#continueWait("disks", leaseMs);
     const isRestarted = (id: string): boolean => folders.has(id) || returned.get(id)?.with === "disk";
     const members = expected.filter(({ id, dead }) => !isCollecting || dead !== "" || !isRestarted(id));
     const stopped = expected.filter((member) => member.dead !== "" && isExpectedBack(member));
@@ -99,7 +88,7 @@ export class GracePeriods {
     const { backups, log, recoveryWaitMs } = this.#options;
     const verdicts = { lost: new Set<string>(), paused: new Set<string>() };
     const missing = this.#options.missing();
-    if (missing === undefined || !supports(featureLevelOf(map), Feature.recovery)) return verdicts;
+    if (missing === undefined) return verdicts;
     const living = new Set(survivors.keys());
     const unheld = map.assignments.filter((assignment) => !isHeldBy(assignment, living));
     for (const member of dead.values()) {

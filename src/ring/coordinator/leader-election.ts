@@ -6,14 +6,13 @@
 
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { Bucket, Watch } from "../../coordination/coordination.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { featureLevelOf, type Member } from "../partition-map/partition-map.ts";
+import type { Member } from "../partition-map/partition-map.ts";
 
 export const coordinatorKey = "coordinator";
 const longTermLeases = 8;
@@ -66,15 +65,9 @@ export class LeaderElection {
     return this.#isMine && membership.leaseHolds && runtime.monotonicMs() - this.#renewedAtMs < this.#termMs;
   }
 
-  /**
-   * How long the key is held without renewal. This can be long because the holder's member record shows
-   * whether it is alive, but the first releases don't check that record.
-   */
+  /** How long the key is held without renewal. This can be long because the holder's member record shows whether it is alive. */
   get #termMs(): number {
-    const { leaseMs, mapStore } = this.#options;
-    return supports(featureLevelOf(mapStore.map), Feature.longCoordinatorTerm)
-      ? longTermLeases * leaseMs
-      : leaseMs;
+    return longTermLeases * this.#options.leaseMs;
   }
 
   /** Starts watching the key, and resolves once its current value is known. */

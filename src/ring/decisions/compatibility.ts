@@ -1,8 +1,6 @@
 /** Decides whether a node's release, link protection and kind allow it to join. */
 import { RingcacheError } from "../../base/errors.ts";
-import type { Role } from "../../config/config.ts";
-import { Feature, supports } from "../../config/features.ts";
-import type { NodeKind } from "../../config/release.ts";
+import { type NodeKind, oldestPeer } from "../../config/release.ts";
 import {
   aboutOf,
   featureLevelOf,
@@ -10,6 +8,7 @@ import {
   type Member,
   type PartitionMap,
 } from "../partition-map/partition-map.ts";
+import { isTooOld } from "../partition-map/upgrade.ts";
 
 /**
  * Why the node's release is incompatible with the cluster, as a sentence without a final period; empty if it
@@ -17,7 +16,7 @@ import {
  */
 export function releaseMismatchOf(map: PartitionMap, node: Member): string {
   const about = aboutOf(node);
-  const level = featureLevelOf(map);
+  const level = Math.max(featureLevelOf(map), oldestPeer.level);
   const names = (members: readonly Member[]): string =>
     [...new Set(members.map((member) => aboutOf(member).release))].sort().join(" and ");
   const runs = `it runs ringcache ${about.release}`;
@@ -32,7 +31,8 @@ export function releaseMismatchOf(map: PartitionMap, node: Member): string {
   const [lowest, highest] = about.protocols;
   const incompatible = livingMembers(map).filter((member) => {
     const { protocols } = aboutOf(member);
-    return member.id !== node.id && (protocols[0] > highest || protocols[1] < lowest);
+    // The map may still list the members of a cluster that an old release has left behind.
+    return member.id !== node.id && !isTooOld(member) && (protocols[0] > highest || protocols[1] < lowest);
   });
   if (incompatible.length === 0) return "";
   return (
@@ -55,19 +55,14 @@ export function linkMismatchOf(map: PartitionMap, member: Member): string {
     : "";
 }
 
-/** Throws RELEASE_REFUSED; for a client also UPGRADE_INCOMPLETE. */
-export function requireCompatible(map: PartitionMap, self: Member, role: Role): void {
+/** Throws RELEASE_REFUSED and JOIN_REFUSED. */
+export function requireCompatible(map: PartitionMap, self: Member): void {
   const mismatch = releaseMismatchOf(map, self);
   if (mismatch !== "")
     throw new RingcacheError("RELEASE_REFUSED", `${self.id} can't join the cluster: ${mismatch}.`);
   const linkMismatch = linkMismatchOf(map, self);
   if (linkMismatch !== "")
     throw new RingcacheError("JOIN_REFUSED", `${self.id} can't join the cluster: ${linkMismatch}.`);
-  if (role === "member" || supports(featureLevelOf(map), Feature.clientNodes)) return;
-  throw new RingcacheError(
-    "UPGRADE_INCOMPLETE",
-    `${self.id} can't join as a client: the cluster may have nodes of an older release, which would treat it as a member. See \`ringcache upgrade\`.`,
-  );
 }
 
 /** Why the newcomer cannot join these members; empty if none of them announces another kind. */

@@ -5,9 +5,8 @@
  * evidence.
  */
 
-import { Feature, supports } from "../../config/features.ts";
 import { hasDisk } from "../partition-map/disks.ts";
-import { featureLevelOf, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
+import type { Member, PartitionMap } from "../partition-map/partition-map.ts";
 import { allowsRestart, vanishedMs } from "./partitions.ts";
 
 /** How long an outsider waits before it takes over, if the applicants run on as many machines as the members did. */
@@ -50,8 +49,7 @@ export function decideEligibility(map: PartitionMap, self: Member, facts: Eligib
   if (unreached.includes("silent")) return quietMs < vanishedMs ? "outsider" : fallback;
   if (facts.isInsider) return "candidate";
   // Yielding discards entries, which neither a disk nor `membersLost: "wait"` permits.
-  const isExpendable = [self, ...map.members].every((node) => allowsRestart(node) && !hasDisk(node));
-  const mayYield = isExpendable && supports(featureLevelOf(map), Feature.provisionalClusters);
+  const mayYield = [self, ...map.members].every((node) => allowsRestart(node) && !hasDisk(node));
   const isAsLarge = applicantMachines >= memberMachines;
   if (provisional && isAsLarge && !hasDisk(self))
     return provisional === "older" && mayYield ? "provisional" : "candidate";

@@ -1,5 +1,4 @@
 /** Decides whether a partition without a live holder waits for its dead ones, or restarts empty. */
-import { Feature, supports } from "../../config/features.ts";
 import type { Presence } from "../../coordination/coordination.ts";
 import type { IdentifyResult } from "../../peers/peers.ts";
 import { hasDisk } from "../partition-map/disks.ts";
@@ -104,6 +103,6 @@ export function decidePartition(
  * node with default options can't overrule `membersLost: "wait"`.
  */
 export function allowsRestart(member: Member): boolean {
-  const { kind, level, membersLost } = aboutOf(member);
-  return kind === "cache" && supports(level, Feature.lostMembers) && membersLost !== "wait";
+  const { kind, membersLost } = aboutOf(member);
+  return kind !== "ring" && membersLost !== "wait";
 }

@@ -279,8 +279,8 @@ export class CrashDetector extends EventEmitter<CrashDetectorEvents> {
   }
 
   /**
-   * Probes a new member until it answers once. Absence is evidence only after that, because an older release
-   * or a node without permission to subscribe never answers.
+   * Probes a new member until it answers once. Absence is evidence only after that, because a node
+   * without permission to subscribe never answers.
    */
   async #awaitFirstPresence(known: TrackedPeer): Promise<void> {
     const { coordination, log, clusterName, runtime } = this.#options;

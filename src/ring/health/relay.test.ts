@@ -34,7 +34,7 @@ class Node {
     this.relay = new Relay({
       peers: this.peers,
       self: () => self,
-      map: () => ({ featureLevel: 2, members: open.map(({ member }) => member) }) as unknown as PartitionMap,
+      map: () => ({ members: open.map(({ member }) => member) }) as unknown as PartitionMap,
       client: () => undefined,
       heartbeats: { unreachable: () => this.unreachable, unknown: () => [] },
       reports: () => open.map(({ member, reported }) => ({ ...member, unreachable: reported, unknown: [] })),

@@ -4,12 +4,11 @@
  * sender, so a write that is retried over a different route is still deduplicated.
  */
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { unknownRequest } from "../../peers/framing/frames.ts";
 import type { CallHandler, IncomingRequest, PeerIdentity, RequestHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Reach } from "../membership/member-record.ts";
-import { featureLevelOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/peer-kinds.ts";
 import type { PeerHeartbeats } from "./peer-heartbeats.ts";
 
@@ -75,7 +74,7 @@ export class Relay {
     this.callThrough(via, to, kind, payload, timeoutMs, handler);
   }
 
-  /** As {@link call}, through that member. With `Feature.mesh`, `to` may be a client. */
+  /** As {@link call}, through that member. `to` may be a client. */
   callThrough(
     via: Member,
     to: PeerIdentity,
@@ -99,7 +98,6 @@ export class Relay {
   /** Picks, round-robin, a member that is connected to both this node and `to`; undefined if there is none. */
   #pickRelay(to: Member): Member | undefined {
     const { heartbeats, reports, self, map } = this.#options;
-    if (!supports(featureLevelOf(map()), Feature.relay)) return undefined;
     const known = new Map(reports().map((report) => [report.incarnation, report]));
     const cutFromTo = known.get(to.incarnation)?.unreachable ?? [];
     const cut = new Set([

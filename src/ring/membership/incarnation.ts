@@ -9,7 +9,7 @@ export function newIncarnation(runtime: Runtime): string {
   return runtime.randomBytes((processDigits + counterDigits) / 2).toString("hex");
 }
 
-/** The incarnation under which a fenced node rejoins. Releases before 0.5.0 choose a random one. */
+/** The incarnation under which a fenced node rejoins. */
 export function nextIncarnation(fenced: string): string {
   const counter = (Number.parseInt(fenced.slice(processDigits), 16) + 1) % 16 ** counterDigits;
   return fenced.slice(0, processDigits) + counter.toString(16).padStart(counterDigits, "0");

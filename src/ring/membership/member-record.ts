@@ -44,7 +44,7 @@ export interface MemberRecord extends Omit<Member, "dead">, Partial<Reach> {
    * own lease is shorter.
    */
   readonly leaseMs?: number;
-  /** The member's values of the options that should match on all nodes; absent in records of older releases. */
+  /** The member's values of the options that should match on all nodes. A client has none. */
   readonly settings?: SharedSettings;
   /** The partition data that the member offers from before a restart or a pause. */
   readonly disk?: DiskReport;

@@ -467,7 +467,7 @@ test("unreachable peers are published with the next renewal, and reported as a c
   ]);
 });
 
-test("an older release's record reports no unreachable peers, and a dead member has no report", async () => {
+test("a record without a reachability report has no unreachable peers, and a dead member has no report", async () => {
   const b = await started(member("b"));
   const old = { ...member("a"), leaseMs, beat: 1 };
   const written = await b.bucket.create("a", Buffer.from(JSON.stringify({ ...old, dead: undefined })));

@@ -10,14 +10,11 @@ import { explainKinds } from "../decisions/compatibility.ts";
 import { livingMembers, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 
 const askTimeoutMs = 1_000;
-/** Caches of 0.1.0 and 0.2.0 announce no kind, but serve this read-only call. */
-const releasedCacheMethod = "cache.events";
 
 interface JoiningRing {
   readonly config: NodeConfig;
   readonly map: PartitionMap;
   readonly peers: Pick<Peers, "probe">;
-  call(node: string, method: string, payload: unknown, timeoutMs: number): Promise<unknown>;
 }
 
 /**
@@ -29,18 +26,8 @@ export async function requireSameKind(ring: JoiningRing, self: Member): Promise<
   // A ring's client owns nothing, and only makes calls.
   if (kind === undefined || (kind === "ring" && ring.config.role === "client")) return;
   const members = livingMembers(ring.map);
-  // Make no call if a member has this node's ID, because the new link could displace that member's.
-  const mayCall = members.every(({ id }) => id !== self.id);
-  const isOtherKind = async (member: Member): Promise<boolean> => {
-    const announced = member.about?.kind;
-    if (announced !== undefined)
-      return announced !== kind && (await ring.peers.probe(member, askTimeoutMs)) === "alive";
-    if (kind === "cache" || !mayCall) return false;
-    return await ring.call(member.id, releasedCacheMethod, undefined, askTimeoutMs).then(
-      () => true,
-      () => false,
-    );
-  };
+  const isOtherKind = async (member: Member): Promise<boolean> =>
+    (member.about?.kind ?? kind) !== kind && (await ring.peers.probe(member, askTimeoutMs)) === "alive";
   const other = members[(await Promise.all(members.map(isOtherKind))).indexOf(true)];
   if (other === undefined) return;
   throw new RingcacheError(

@@ -6,8 +6,8 @@ import { ReachLists } from "./reach.ts";
 
 const ids = Array.from({ length: 1_000 }, (_, i) => `node-${i}`);
 
-function mapOf(members: readonly string[], featureLevel = 2): PartitionMap {
-  return { ...emptyMap(1), epoch: 1, featureLevel, members: members.map((id) => member(id)) };
+function mapOf(members: readonly string[]): PartitionMap {
+  return { ...emptyMap(1), epoch: 1, members: members.map((id) => member(id)) };
 }
 
 function listsOf(...maps: PartitionMap[]): ReachLists {
@@ -31,11 +31,6 @@ test("a record lists a few unreachable members by id, and many as a bitmap", () 
   const reported = lists.encode(most);
   expect(JSON.stringify(reported).length).toBeLessThan(500);
   for (const reach of [few, most]) expect(lists.decode(recordOf(lists.encode(reach)))).toEqual(reach);
-});
-
-test("ids are listed while the feature level doesn't allow bitmaps", () => {
-  expect(listsOf(mapOf(ids, 1)).encode(most)).toEqual(most);
-  expect(new ReachLists().encode(most)).toEqual(most);
 });
 
 test("a bitmap is decoded with the member list that it was encoded with", () => {

@@ -4,8 +4,7 @@
  * members, which keeps the record small.
  */
 import { crc32 } from "node:zlib";
-import { Feature, supports } from "../../config/features.ts";
-import { featureLevelOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import type { PartitionMap } from "../partition-map/partition-map.ts";
 import type { MemberRecord, Reach, ReachBits } from "./member-record.ts";
 
 /** The maximum number of ids that a record lists instead of using bitmaps. */
@@ -17,11 +16,9 @@ export class ReachLists {
   /** The member ids of recent maps, by checksum, newest last. */
   readonly #memberLists = new Map<string, readonly string[]>();
   #checksum = "";
-  #usesBitmaps = false;
 
   /** Must be called with every new map, before encoding or decoding. */
   follow(map: PartitionMap): void {
-    this.#usesBitmaps = supports(featureLevelOf(map), Feature.reachBitmaps);
     const ids = map.members.map(({ id }) => id);
     this.#checksum = crc32(JSON.stringify(ids)).toString(36);
     this.#memberLists.delete(this.#checksum);
@@ -36,8 +33,7 @@ export class ReachLists {
   encode(reach: Reach): Reach | { readonly cut: ReachBits } {
     const members = this.#memberLists.get(this.#checksum);
     const { unreachable, unknown } = reach;
-    if (!this.#usesBitmaps || members === undefined || unreachable.length + unknown.length <= listedIdsMax)
-      return reach;
+    if (members === undefined || unreachable.length + unknown.length <= listedIdsMax) return reach;
     const bits = (ids: readonly string[]): string => encodeBitmap(members, ids);
     return { cut: { members: this.#checksum, unreachable: bits(unreachable), unknown: bits(unknown) } };
   }

@@ -7,7 +7,7 @@ import type { Bucket, Watch } from "../../coordination/coordination.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import { isSameProcess } from "./incarnation.ts";
 
-/** The ring bucket's key for the removed incarnations. Releases before 0.5.0 ignore it. */
+/** The ring bucket's key for the removed incarnations. */
 export const removedKey = "removed";
 const incarnationsMax = 256;
 

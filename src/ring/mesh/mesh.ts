@@ -100,7 +100,7 @@ export class Mesh {
     if (this.#participants.size > 0) this.start();
   }
 
-  /** Makes this node a participant. Requires a listener, and `Feature.mesh` if older releases can be in the cluster. */
+  /** Makes this node a participant. Requires a listener. */
   start(): void {
     const listener = this.#listener;
     if (this.#state !== "passive" || listener === undefined) return;

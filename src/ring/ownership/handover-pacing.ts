@@ -3,8 +3,7 @@
  * would otherwise wait for all earlier batches. Nothing is reserved, so two nodes can hand over to each other.
  */
 import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
-import { aboutOf, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
+import type { Member, PartitionMap } from "../partition-map/partition-map.ts";
 import type { Handler } from "../rpc/handlers.ts";
 import type { HeldPartitions } from "./held-partitions.ts";
 import type { Hooks } from "./hooks.ts";
@@ -46,7 +45,7 @@ export class HandoverPacing {
     const nowMs = this.#runtime.monotonicMs();
     if (ring.state !== "open") this.#leavingUntilMs ??= nowMs + waitMsMax;
     const waitMs = (this.#leavingUntilMs ?? nowMs + waitMsMax) - nowMs;
-    if (waitMs <= 0 || !supports(aboutOf(to).level, Feature.hookStatus)) return undefined;
+    if (waitMs <= 0) return undefined;
     const asked = ring.call(to.id, method, ring.map.epoch, waitMs);
     return settledWithin(
       this.#runtime,

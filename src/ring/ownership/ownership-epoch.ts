@@ -4,18 +4,11 @@
  */
 
 import type { Timer } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { CrashDetector } from "../health/crash-detector.ts";
 import type { Isolation } from "../health/isolation.ts";
 import { isStopping } from "../partition-map/disks.ts";
-import {
-  type Assignment,
-  featureLevelOf,
-  type Member,
-  memberOf,
-  type PartitionMap,
-} from "../partition-map/partition-map.ts";
+import { type Assignment, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import type { Admission } from "../rpc/dispatcher.ts";
 import type { PartitionHost } from "./partition-host.ts";
 
@@ -206,7 +199,7 @@ export class View {
    * keeps failing. Its next owner can tell only from the load marker.
    */
   isMovable({ state, isUnloaded }: OwnershipEpoch): boolean {
-    return state === "active" || (isUnloaded && supports(featureLevelOf(this.map), Feature.loadMarkers));
+    return state === "active" || isUnloaded;
   }
 
   /** The members that need a replica sync, the incoming owner first. */

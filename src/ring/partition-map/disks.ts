@@ -13,11 +13,11 @@ export interface DiskReport {
   readonly boots: readonly string[];
   /** The partitions that the node has completely, as a base64 bitmap. */
   readonly partitions: string;
-  /** With `Feature.recovery`: the positions of the offered partitions, as written by `encodePositions`. */
+  /** The positions of the offered partitions, as written by `encodePositions`. */
   readonly positions?: string;
-  /** With `Feature.recovery`: the earlier incarnations of this process, whose memory it still has. */
+  /** The earlier incarnations of this process, whose memory it still has. */
   readonly incarnations?: readonly string[];
-  /** With `Feature.recovery`: present if the node has just started on a folder of this cluster. */
+  /** Present if the node has just started on a folder of this cluster. */
   readonly folder?: FolderReport;
 }
 

@@ -36,7 +36,6 @@ async function newMapStore(writer: string): Promise<{ mapStore: MapStore; bucket
   return { mapStore, bucket };
 }
 
-/** The first map of a cluster whose feature level allows deltas. */
 function first(map: PartitionMap): PartitionMap | undefined {
   if (map.epoch > 0) return undefined;
   const assignments = map.assignments.map((assignment, partition) => ({
@@ -44,7 +43,7 @@ function first(map: PartitionMap): PartitionMap | undefined {
     owner: members[partition % membersCount]!.id,
     replicas: [members[(partition + 1) % membersCount]!.id],
   }));
-  return { ...map, epoch: 1, featureLevel: 2, members, assignments };
+  return { ...map, epoch: 1, members, assignments };
 }
 
 function move(partition: number, owner: string): (map: PartitionMap) => PartitionMap | undefined {

@@ -11,10 +11,9 @@ import { backoff } from "../../base/backoff.ts";
 import { counted } from "../../base/counted.ts";
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { type Bucket, quietPrefix } from "../../coordination/coordination.ts";
 import { decodeMap, encodeMap, type MapName, parseMap, sameName } from "./map-wire.ts";
-import { featureLevelOf, type PartitionMap } from "./partition-map.ts";
+import type { PartitionMap } from "./partition-map.ts";
 
 export const mapKey = "table";
 const keysMax = 16;
@@ -71,8 +70,7 @@ export class MapBases {
 
   /** Encodes `next`, the successor of the published map `present`, storing a new base first if necessary. */
   async encode(next: PartitionMap, present: PartitionMap): Promise<Uint8Array> {
-    if (!supports(featureLevelOf(next), Feature.mapDeltas) || !this.#recent.includes(present))
-      return encodeMap(next);
+    if (!this.#recent.includes(present)) return encodeMap(next);
     // A map that adds members gets a fresh base, so that newcomers are sure to find it.
     const hasNoMoreMembers = next.members.length <= present.members.length;
     const base = this.#baseOf.get(present);

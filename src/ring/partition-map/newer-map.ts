@@ -3,9 +3,8 @@
  * coordination store. Without it, nodes that had stopped earlier would agree with the old map and serve their stale
  * disks.
  */
-import { Feature, supports } from "../../config/features.ts";
 import type { Bucket } from "../../coordination/coordination.ts";
-import { featureLevelOf, type PartitionMap } from "./partition-map.ts";
+import type { PartitionMap } from "./partition-map.ts";
 
 export const newerMapKey = "newer-map";
 
@@ -26,7 +25,6 @@ export function describeNewerMap({ node, cluster }: NewerMap, clusterName: strin
 
 /** Records that the node's folder has a newer map. Tries one compare-and-set, and rejects with the store's errors. */
 export async function announceNewerMap(bucket: Bucket, node: string, saved: PartitionMap): Promise<void> {
-  if (!supports(featureLevelOf(saved), Feature.recovery)) return;
   const value = Buffer.from(JSON.stringify({ node, cluster: saved.history?.id, epoch: saved.epoch }));
   const before = await bucket.get(newerMapKey);
   await (before ? bucket.update(newerMapKey, value, before.revision) : bucket.create(newerMapKey, value));

@@ -68,11 +68,11 @@ export interface PartitionMap {
    * cluster id, and in handwritten ones. An unpublished plan or change need not carry it.
    */
   readonly history?: History;
-  /** Limits the features that members may use; see {@link featureLevelOf}. Only the coordinator raises the level. */
+  /** Limits the features that members may use; see {@link featureLevelOf}. See `upgrade.ts` and `level-gate.ts`. */
   readonly featureLevel?: number;
-  /** Settings that override each node's own options: see `node/runtime-config.ts`. Needs `Feature.configOverrides`. */
+  /** Settings that override each node's own options: see `node/runtime-config.ts`. */
   readonly overrides?: Overrides;
-  /** Added to epochs in versions and fencing tokens: see `tokens.ts`. It never falls. Needs `Feature.tokenBases`. */
+  /** Added to epochs in versions and fencing tokens: see `tokens.ts`. It never falls. */
   readonly tokenBase?: number;
   /** Fields added by a later release, if any, which are preserved unchanged. */
   readonly later?: Readonly<Record<string, unknown>>;

@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { Feature } from "../../config/features.ts";
 import { decodeMap, encodeMap } from "./map-wire.ts";
 import { emptyMap } from "./partition-map.ts";
 import { ownershipTokenOf, parseToken, tokenBaseAt, tokenOf, withTokenBase } from "./tokens.ts";
@@ -35,10 +34,9 @@ test.each(["", "1".repeat(24), "1".repeat(26), `${"1".repeat(24)}\n`, `1e${"1".r
   },
 );
 
-test("an ownership token rises with the ownership epoch and the base, which needs its feature level and never falls", () => {
-  const old = { ...emptyMap(1), featureLevel: Feature.sharedWindows };
-  expect(withTokenBase(old, base)).toBe(old);
-  const map = decodeMap(encodeMap(withTokenBase({ ...old, featureLevel: Feature.tokenBases }, base)));
+test("an ownership token rises with the ownership epoch and the base, which never falls", () => {
+  const old = emptyMap(1);
+  const map = decodeMap(encodeMap(withTokenBase(old, base)));
   expect(withTokenBase(map, base - 1)).toBe(map);
   expect([ownershipTokenOf(old, 7), ownershipTokenOf(map, 1), ownershipTokenOf(map, 2)]).toEqual([
     "0000000007000000000000000",

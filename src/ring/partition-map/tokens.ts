@@ -4,11 +4,10 @@
  * Epochs restart with the coordination store. A token epoch is therefore an epoch plus the map's `tokenBase`, which is
  * the cluster's founding time in steps of 4 ms. Maps are published far less often than that, so the clock overtakes the
  * token epochs of an earlier cluster. With a base they have 12 digits, from 1995 to 2095. Without one they have 10, of which
- * the first is 0, as in releases before 0.9.0.
+ * the first is 0, as in a cluster that was founded before 0.9.0.
  */
 
-import { Feature, supports } from "../../config/features.ts";
-import { featureLevelOf, type PartitionMap } from "./partition-map.ts";
+import type { PartitionMap } from "./partition-map.ts";
 
 const msPerEpoch = 4;
 const basedEpochMin = 1e11;
@@ -27,10 +26,9 @@ export function tokenBaseAt(wallMs: number): number {
   return Math.min(Math.max(Math.floor(wallMs / msPerEpoch), clockMin), clockMax);
 }
 
-/** Raises the map's base to at least `tokenBase`, if its feature level allows. */
+/** Raises the map's base to at least `tokenBase`. */
 export function withTokenBase(map: PartitionMap, tokenBase: number): PartitionMap {
-  const rises = tokenBase > tokenBaseOf(map) && supports(featureLevelOf(map), Feature.tokenBases);
-  return rises ? { ...map, tokenBase } : map;
+  return tokenBase > tokenBaseOf(map) ? { ...map, tokenBase } : map;
 }
 
 /** Tokens have the order of their two parts, whether they are compared as strings or as numbers. */

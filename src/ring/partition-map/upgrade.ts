@@ -2,30 +2,57 @@
  * Rolling upgrades. The map holds the feature level that members may use with each other. It rises once all
  * members have supported a higher level for an uninterrupted hour, or when an operator finishes the upgrade.
  * Until then any member can be rolled back to the previous release. Afterwards older nodes are refused.
+ * A cluster that starts with none of its former members running takes the highest level at once.
  */
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import type { About } from "../../config/release.ts";
+import { type About, oldestPeer } from "../../config/release.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { isSameProcess } from "../membership/incarnation.ts";
 import type { MapStore } from "./map-store.ts";
-import { aboutOf, featureLevelOf, type Member, type PartitionMap } from "./partition-map.ts";
+import { aboutOf, featureLevelOf, livingMembers, type Member, type PartitionMap } from "./partition-map.ts";
 
 const hourMs = 3_600_000;
 /** After the hour, how often a member rechecks whether it is the coordinator and must raise the level. */
 const recheckMs = 60_000;
 
-/** The highest level that all these members support. Dead members count, because they may return. */
-export function commonLevel(members: readonly Member[]): number {
+/** Whether the node's release can't share a live cluster with this one. */
+export function isTooOld(node: Pick<Member, "about">): boolean {
+  return aboutOf(node).level < oldestPeer.level;
+}
+
+/** The highest level that all these nodes support. */
+function commonLevel(members: readonly Member[]): number {
   return members.reduce((lowest, member) => Math.min(lowest, aboutOf(member).level), Number.MAX_SAFE_INTEGER);
 }
 
-/** Sets a new cluster's feature level to the highest that its first members support. */
-export function withInitialLevel(map: PartitionMap): PartitionMap {
-  return { ...map, featureLevel: commonLevel(map.members) };
+/** If `next` starts or restarts the cluster, gives it the highest level that the running nodes support. */
+export function withStartLevel(
+  next: PartitionMap,
+  map: PartitionMap,
+  clients: readonly Member[],
+): PartitionMap {
+  const living = livingMembers(next);
+  const wasMember = ({ incarnation }: Member): boolean =>
+    map.members.some((member) => isSameProcess(member.incarnation, incarnation));
+  if (living.length === 0 || living.some(wasMember)) return next;
+  return { ...next, featureLevel: Math.max(featureLevelOf(next), commonLevel([...living, ...clients])) };
 }
 
-/** The next map, at the highest level that all members and clients support; undefined if it is already there. */
+export function logRaisedLevel(log: Log, map: PartitionMap, previous: PartitionMap): void {
+  const [level, before] = [featureLevelOf(map), featureLevelOf(previous)];
+  if (previous.epoch === 0 || level <= before) return;
+  log.info(
+    { event: "feature-level", level, before },
+    `the cluster now uses feature level ${level}: older releases can no longer join`,
+  );
+}
+
+/**
+ * The next map, at the highest level that all members and clients support; undefined if it is already there. Dead
+ * members count, because they may return.
+ */
 function withRaisedLevel(map: PartitionMap, clients: readonly Member[]): PartitionMap | undefined {
   const featureLevel = commonLevel([...map.members, ...clients]);
   const rises = map.members.length > 0 && featureLevel > featureLevelOf(map);
@@ -72,16 +99,10 @@ export class Upgrade {
   /** Raises the feature level as far as all members and clients allow, and resolves with the resulting level. */
   async finish(): Promise<number> {
     const { clients, log, mapStore } = this.#options;
-    const before = featureLevelOf(mapStore.map);
+    const previous = mapStore.map;
     await mapStore.publish((map) => withRaisedLevel(map, clients()));
-    const level = featureLevelOf(mapStore.map);
-    if (level > before) {
-      log.info(
-        { event: "feature-level", level, before },
-        `the cluster now uses feature level ${level}: older releases can no longer join`,
-      );
-    }
-    return level;
+    logRaisedLevel(log, mapStore.map, previous);
+    return featureLevelOf(mapStore.map);
   }
 
   /** Restarts the one-hour wait if the attainable level has changed. Must be called when the clients change. */

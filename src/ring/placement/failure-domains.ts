@@ -1,5 +1,4 @@
 /** Groups members that fail together: by zone, or by machine if no member names a zone, and by process. */
-import { Feature, supports } from "../../config/features.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
 
@@ -16,12 +15,8 @@ export function domainsOf(members: readonly Member[]): Int32Array {
   return numbered(members.map((member) => (byZone ? member.zone : (aboutOf(member).machine ?? member.host))));
 }
 
-/**
- * Each member's process, numbered like the domains. Undefined if all or none of the staying members share one, or if a
- * member runs an earlier release, which would place replicas differently whenever it became the coordinator.
- */
+/** Each member's process, numbered like the domains. Undefined if all or none of the staying members share one. */
 export function processesOf(members: readonly Member[]): Int32Array | undefined {
-  if (!members.every((member) => supports(aboutOf(member).level, Feature.processDomains))) return undefined;
   const processes = numbered(members.map((member) => aboutOf(member).process ?? ""));
   const staying = processes.filter((_, i) => !members[i]!.leaving);
   const { size } = new Set(staying);

@@ -101,7 +101,6 @@ test.each<[string, Member[], ReadonlyMap<string, ReadonlySet<string>>?]>([
 
 test.each<[string, string, Partial<Member>]>([
   ["the other process is leaving", "aaaab", { leaving: true }],
-  ["a member runs an earlier release", "aaaab", { about: { ...thisRelease, level: 7 } }],
   ["all members share one", "aaaaa", {}],
 ])("processes don't affect the placement if %s", (_, processes, last) => {
   const members = membersIn(processes).map((one, i) => (i < 4 ? one : { ...one, ...last }));

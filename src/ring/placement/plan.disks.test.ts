@@ -63,7 +63,7 @@ const assignments = [
   assignment("c", "a"),
   assignment("c", "b"),
 ];
-const map: PartitionMap = { epoch: 5, members: [a, b, c], assignments, writer: "w", featureLevel: 2 };
+const map: PartitionMap = { epoch: 5, members: [a, b, c], assignments, writer: "w" };
 const dead = (...members: Member[]): Member[] => members.map((member) => ({ ...member, dead: "gone" }));
 const owners = ({ assignments }: PartitionMap): string => assignments.map(({ owner }) => owner).join("");
 const replicas = { replicaCount: 1 };

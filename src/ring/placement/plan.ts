@@ -7,19 +7,16 @@
  * which has every acknowledged write, or, if none is left, by any member without data.
  */
 
-import { Feature, supports } from "../../config/features.ts";
 import { decidePartition, type Verdicts } from "../decisions/partitions.ts";
 import { type DiskReport, hasDisk, isStopping } from "../partition-map/disks.ts";
 import {
   type Assignment,
-  featureLevelOf,
   holdersOf,
   type Member,
   type PartitionMap,
   withoutSummary,
 } from "../partition-map/partition-map.ts";
 import { withStandbys } from "../partition-map/standby.ts";
-import { withInitialLevel } from "../partition-map/upgrade.ts";
 import { balance, type Layout, noMember } from "./balance.ts";
 import { disklessOf } from "./failure-domains.ts";
 import { type MemberStates, memberStatesOf } from "./member-states.ts";
@@ -97,7 +94,7 @@ export function plan(
     wantedOf(assignment, layout.target[partition]!, eligible, states, options.replicaCount),
   );
   const idOf = (i: number): string => (i === noMember ? "" : eligible[i]!.id);
-  const areSeparated = separationOf(map, eligible, options);
+  const areSeparated = separationOf(eligible, options);
   const wanted = place(
     { ...layout, members: eligible, wanted: wantedBefore, areSeparated, room },
     options.replicaCount,
@@ -126,23 +123,19 @@ export function plan(
   if (layout.excluded.includes(1)) for (const { id } of away) named.add(id);
   const present = states.all.filter((member) => member.dead === "" || named.has(member.id));
   if (!changed && sameMembers(map.members, present)) return undefined;
-  const next: PartitionMap = { ...map, epoch, members: present, assignments, writer: "" };
-  return map.epoch === 0 ? withInitialLevel(next) : next;
+  return { ...map, epoch, members: present, assignments, writer: "" };
 }
 
 /** Tells which two of `members` shouldn't replicate to each other. Undefined if any two may. */
 function separationOf(
-  map: PartitionMap,
   members: readonly Member[],
   { replicaCount, separated }: PlanOptions,
 ): PlacementInput["areSeparated"] {
   if (separated !== undefined && separated.size > 0)
     return (i, other) => separated.get(members[i]?.id ?? "")?.has(members[other]?.id ?? "") === true;
   const diskless = disklessOf(members);
-  // With more than one replica, spreading over failure domains takes precedence over reaching a disk. The feature check
-  // makes coordinators of two releases agree on the placement.
-  if (diskless.size === 0 || replicaCount > 1 || !supports(featureLevelOf(map), Feature.handBack))
-    return undefined;
+  // With more than one replica, spreading over failure domains takes precedence over reaching a disk.
+  if (diskless.size === 0 || replicaCount > 1) return undefined;
   return (i, other) => diskless.has(members[i]!) && diskless.has(members[other]!);
 }
 

@@ -8,7 +8,7 @@ import { domainsOf } from "./failure-domains.ts";
 
 /**
  * Per member, its memory limit. Undefined if the staying members get equal shares: their limits are equal, or one
- * announces none. That one runs an earlier release, and would undo unequal shares whenever it became the coordinator.
+ * announces none, like the members of a plain ring.
  */
 export function weightsOf(members: readonly Member[]): Float64Array | undefined {
   const limits = new Set(members.filter(({ leaving }) => !leaving).map(limitOf));

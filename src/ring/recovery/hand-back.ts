@@ -5,14 +5,12 @@
  * entries.
  */
 import { counted } from "../../base/counted.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import {
   type Assignment,
-  featureLevelOf,
   holdersOf,
   holds,
   includes,
@@ -53,8 +51,7 @@ export class HandBack {
     const { map } = mapStore;
     const member = memberOf(map, peers.self.id);
     if (!includes(map, peers.self) || member!.dead !== "" || hasDisk(member!)) return false;
-    if (!supports(featureLevelOf(map), Feature.handBack) || map.assignments.length > partitionsMax)
-      return false;
+    if (map.assignments.length > partitionsMax) return false;
     return [...this.#lastDisks.keys()].some((partition) => holds(map.assignments[partition]!, member!.id));
   }
 

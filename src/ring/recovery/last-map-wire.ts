@@ -4,7 +4,7 @@ import type { Peers } from "../../peers/peers.ts";
 import type { LastMap } from "../membership/member-record.ts";
 import { PeerKind } from "../rpc/peer-kinds.ts";
 
-/** A reply's first byte. Since 0.4.0, 1 follows `unknown` if the member holds its lease; older releases ignore that. */
+/** A reply's first byte. `unknown` is followed by 1 if the member holds its lease. */
 export const MapAnswer = { unknown: 0, notNewer: 1, newer: 2 } as const;
 
 export function showsLease(answer: Buffer): boolean {

@@ -1,12 +1,10 @@
 /** `ringcache remove`: tells members to leave through the coordination store, as they may be unreachable otherwise. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
-import { formatAddress } from "../../net/addresses.ts";
 import { isSameProcess } from "../membership/incarnation.ts";
 import { removedKey, withRemoved } from "../membership/removed-members.ts";
-import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import {
   openStoredCluster,
   put,
@@ -23,7 +21,7 @@ export interface RemoveOptions {
 }
 
 /**
- * Resolves when none of the members renews its record any more. Throws NODE_UNKNOWN or RELEASE_REFUSED without changing
+ * Resolves when none of the members renews its record any more. Throws NODE_UNKNOWN without changing
  * anything, DEADLINE_EXCEEDED, and the errors of the store.
  */
 export async function removeMembers(
@@ -34,12 +32,6 @@ export async function removeMembers(
   const cluster = await openStoredCluster(coordination, clusterName, runtime);
   const map = await cluster.readMap();
   const members = ids.map((id) => requireMember(map, id));
-  const older = members.filter((member) => !supports(aboutOf(member).level, Feature.memberRemoval));
-  const [unable] = await runningAmong(older, cluster, runtime);
-  if (unable !== undefined) {
-    const message = `${unable.id} runs release ${aboutOf(unable).release}, which can't be removed through the store. Stop its process at ${formatAddress(unable)}.`;
-    throw new RingcacheError("RELEASE_REFUSED", message);
-  }
   const before = await cluster.ring.get(removedKey);
   await put(cluster.ring, removedKey, withRemoved(before?.value, members), before);
   for (;;) {

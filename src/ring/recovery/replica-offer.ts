@@ -2,10 +2,9 @@
  * Builds the report in a joining node's member record of the partition data that it retains from before a
  * restart or fencing.
  */
-import { Feature, supports } from "../../config/features.ts";
 import { type DiskReport, diskReport, type RingDisk } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { featureLevelOf, isDifferentCluster, type PartitionMap } from "../partition-map/partition-map.ts";
+import { isDifferentCluster, type PartitionMap } from "../partition-map/partition-map.ts";
 import { encodePositions, type Position } from "../partition-map/position.ts";
 import type { RecoveryRequest } from "../partition-map/recovery-request.ts";
 import type { LocalData } from "./local-data.ts";
@@ -35,7 +34,7 @@ export class ReplicaOffer {
     // A node that has yielded gives up its own partitions, but not the data that it had loaded from a disk.
     if (hasYielded && this.#disk === undefined) return undefined;
     const replicas = this.#data.retained() ?? new Map<number, Position>();
-    const hasPositions = supports(featureLevelOf(map), Feature.recovery) && replicas.size > 0;
+    const hasPositions = replicas.size > 0;
     if (!hasPositions && this.#disk === undefined) return undefined;
     return {
       ...diskReport(this.#disk?.boots ?? [], replicas.keys(), map.assignments.length),
@@ -47,7 +46,7 @@ export class ReplicaOffer {
   #folder(map: PartitionMap, request: RecoveryRequest | undefined): Pick<DiskReport, "folder"> {
     const saved = this.#disk?.map;
     if (saved === undefined || isDifferentCluster(saved.history, map.history)) return {};
-    if (!supports(featureLevelOf(map), Feature.recovery) || this.#incarnations.length > 0) return {};
+    if (this.#incarnations.length > 0) return {};
     const isRecovered = request !== undefined && request.replaces === request.cluster;
     return { folder: { recoveredEpoch: isRecovered ? request.epoch : 0 } };
   }

@@ -43,7 +43,7 @@ export async function requireKnownCluster(
   if ((await readClaim(ring, cluster)) !== undefined) return;
   throw new RingcacheError(
     "COORDINATION_REFUSED",
-    `No node of platform "${clusterName}" has reported cluster ${cluster} to this store, so nothing was changed. Check the id, --platform and the store's address against the message of the node. If the node is older than 0.4.0 or hasn't been started on this store, add --force.`,
+    `No node of platform "${clusterName}" has reported cluster ${cluster} to this store, so nothing was changed. Check the id, --platform and the store's address against the message of the node. If the node hasn't been started on this store, add --force.`,
   );
 }
 

@@ -7,7 +7,6 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { NodeConfig } from "../../config/config.ts";
-import { Feature, supports } from "../../config/features.ts";
 import { clusterFlags } from "../../coordination/cluster-flags.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import { formatAddress } from "../../net/addresses.ts";
@@ -18,7 +17,7 @@ import { clockDriftMax } from "../membership/clocks.ts";
 import type { Membership } from "../membership/membership.ts";
 import { watchRenewals } from "../membership/renewals.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { aboutOf, type Member } from "../partition-map/partition-map.ts";
+import type { Member } from "../partition-map/partition-map.ts";
 import { unavailableIn } from "../partition-map/unavailable.ts";
 import { PeerKind } from "../rpc/peer-kinds.ts";
 import { askIfLeased } from "./last-map-wire.ts";
@@ -102,7 +101,7 @@ export class StoreCopyCheck {
   /** Whether the member evidently uses this store, which saves waiting for its next renewal. False proves nothing. */
   async #sharesStore(member: Member, isRegistered: boolean): Promise<boolean> {
     const { config, coordination, peers } = this.#options;
-    if (isRegistered && supports(aboutOf(member).level, Feature.knownPeers)) {
+    if (isRegistered) {
       return await peers.requestPromise(member, PeerKind.recognize, noPayload, config.leaseMs).then(
         () => true,
         () => false,

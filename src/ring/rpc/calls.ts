@@ -1,11 +1,10 @@
 /** RPC between nodes: to a node by id, to a key's owner, or to all members. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { DirectRequest } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
-import { Dispatcher, type DispatcherOptions, keyMissingError } from "./dispatcher.ts";
+import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { Dispatcher, type DispatcherOptions } from "./dispatcher.ts";
 import type { Registered } from "./handlers.ts";
 import { LocalOutcomes } from "./local-outcomes.ts";
 import { OwnerCalls } from "./owner-calls.ts";
@@ -60,7 +59,7 @@ export class Calls {
     payload: unknown,
     timeoutMs: number | undefined,
   ): Promise<unknown> {
-    const { config, nodeId, peers } = this.#ring;
+    const { config, map, nodeId, peers } = this.#ring;
     if (node === nodeId) {
       return new Promise((resolve, reject) => {
         const outcome = this.#local.of(method, timeoutMs, { resolve, reject });
@@ -68,7 +67,7 @@ export class Calls {
         void this.#run(method, payload, node, reply);
       });
     }
-    const member = this.#nodeOf(node);
+    const member = memberOf(map, node) ?? this.#ring.clients.find(({ id }) => id === node);
     if (member === undefined) {
       throw new RingcacheError("NODE_UNKNOWN", `there is no member "${node}" in the ring`);
     }
@@ -103,33 +102,14 @@ export class Calls {
     this.dispatcher.wake();
   }
 
-  #nodeOf(node: string): Member | undefined {
-    return memberOf(this.#ring.map, node) ?? this.#ring.clients.find(({ id }) => id === node);
-  }
-
   #serve(request: DirectRequest): void {
-    const { method, partition, payload } = decodeCall(request.payload);
-    const { id: from, incarnation } = request.from;
-    const caller = this.#nodeOf(from);
-    const isKeyed =
-      caller?.incarnation === incarnation && supports(aboutOf(caller).level, Feature.keyedCalls);
-    const reply = new RemoteReply(request, isKeyed);
-    if (partition === undefined) void this.#run(method, payload, from, reply);
-    else {
-      // Releases before 0.9.0 name only the partition, and retry by themselves while it isn't served.
-      const attempt = {
-        since: this.#ring.map.assignments[partition]?.since ?? 0,
-        waitMs: 0,
-        isNested: false,
-      };
-      const keyless = { key: undefined, parent: undefined, sizeBytes: 0 };
-      this.dispatcher.submit({ method, partition, payload, attempt, from, reply, ...keyless });
-    }
+    const { method, payload } = decodeCall(request.payload);
+    void this.#run(method, payload, request.from.id, new RemoteReply(request));
   }
 
   #serveKeyed(request: DirectRequest): void {
     const frame = request.payload;
-    const { method, partition = 0, payload } = decodeCall(frame, keyEndOf(frame));
+    const { method, partition, payload } = decodeCall(frame, keyEndOf(frame));
     this.dispatcher.submit({
       method,
       partition,
@@ -139,7 +119,7 @@ export class Calls {
       from: request.from.id,
       parent: undefined,
       sizeBytes: frame.length,
-      reply: new RemoteReply(request, true),
+      reply: new RemoteReply(request),
     });
   }
 
@@ -152,7 +132,10 @@ export class Calls {
   ): Promise<void> {
     const handler = this.handlers.get(method);
     if (handler === undefined) return reply.failed(methodUnknownError(method, this.#ring.nodeId));
-    if (handler.isSerial) return reply.failed(keyMissingError(method));
+    if (handler.isSerial)
+      return reply.failed(
+        new RingcacheError("KEY_MISSING", `"${method}" is one of the handlers, so it needs callOwner`),
+      );
     try {
       reply.result(await handler.run(payload, { from }));
     } catch (error) {

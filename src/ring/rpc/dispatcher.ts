@@ -25,8 +25,8 @@ export interface OwnerCall {
   readonly method: string;
   readonly partition: number;
   readonly payload: unknown;
-  /** See `keyTextOf`. Undefined if the caller lacks `Feature.keyedCalls`; the call then never waits. */
-  readonly key: string | undefined;
+  /** See `keyTextOf`. */
+  readonly key: string;
   readonly attempt: Attempt;
   readonly from: string;
   readonly parent: Execution | undefined;
@@ -66,16 +66,10 @@ export class Dispatcher {
   }
 
   submit(call: OwnerCall): void {
-    if (call.key === undefined) {
-      if (this.#admissionOf(call) === "start") this.#start(call, "");
-      else call.reply.refused();
-      return;
-    }
-    const id = call.key;
-    const queue = this.#queues.get(id);
-    if (queue?.execution !== undefined && isWithin(call.parent, queue.execution)) this.#reenter(call, id);
-    else if (queue === undefined && this.#admissionOf(call) === "start") this.#start(call, id);
-    else this.#enqueue(call, id);
+    const queue = this.#queues.get(call.key);
+    if (queue?.execution !== undefined && isWithin(call.parent, queue.execution)) this.#reenter(call);
+    else if (queue === undefined && this.#admissionOf(call) === "start") this.#start(call);
+    else this.#enqueue(call);
   }
 
   /** Starts or refuses the waiting calls that can be. Must be called whenever an admission may have changed. */
@@ -106,7 +100,7 @@ export class Dispatcher {
         running!.delete(call);
         const message = `"${call.method}" was still running when ${this.#options.nodeId} gave up partition ${partition}`;
         call.reply.failed(new RingcacheError("DEADLINE_EXCEEDED", message, { outcome: "unknown" }));
-      } else if (call.key !== undefined) call.reply.started();
+      } else call.reply.started();
     }
   }
 
@@ -120,21 +114,21 @@ export class Dispatcher {
   }
 
   /** Handles a call that a handler makes on its own key. Waiting for the key would be a deadlock. */
-  #reenter(call: OwnerCall, id: string): void {
+  #reenter(call: OwnerCall): void {
     if (this.#isSerial(call)) {
       const message = `a handler can't call "${call.method}" on its own key, because calls to a key run one at a time`;
       call.reply.failed(new RingcacheError("CALL_REENTRANT", message));
-    } else if (this.#admissionOf(call) === "start") this.#start(call, id);
-    else this.#enqueue(call, id);
+    } else if (this.#admissionOf(call) === "start") this.#start(call);
+    else this.#enqueue(call);
   }
 
-  #enqueue(call: OwnerCall, id: string): void {
+  #enqueue(call: OwnerCall): void {
     const { nodeId, runtime } = this.#options;
     if (this.#waitingCount >= waitingCallsMax || this.#waitingBytes + call.sizeBytes > waitingBytesMax) {
       call.reply.failed(new RingcacheError("OVERLOADED", `too many calls are waiting on ${nodeId}`));
       return;
     }
-    const queue = this.#queueOf(id);
+    const queue = this.#queueOf(call.key);
     const expire = (): void => {
       this.#remove(queue, call);
       const why =
@@ -177,20 +171,19 @@ export class Dispatcher {
       if (admission === "wait" || isBlocked) break;
       this.#remove(queue, call);
       if (admission === "refuse") call.reply.refused();
-      else this.#start(call, queue.id);
+      else this.#start(call);
     }
     queue.isAdvancing = false;
     const isUnused = queue.execution === undefined && queue.waiting.size === 0;
     if (isUnused && this.#queues.get(queue.id) === queue) this.#queues.delete(queue.id);
   }
 
-  #start(call: OwnerCall, key: string): void {
+  #start(call: OwnerCall): void {
     const { handlers, nodeId, tokenOf } = this.#options;
-    const { method, partition, payload, from, reply } = call;
+    const { method, partition, key, payload, from, reply } = call;
     const handler = handlers.get(method);
     if (handler === undefined) reply.failed(methodUnknownError(method, nodeId));
     else if (!handler.isSerial) this.#run(call, undefined, () => handler.run(payload, { from }));
-    else if (call.key === undefined) reply.failed(keyMissingError(method));
     else if (key.startsWith(binaryKeyMark))
       reply.failed(new RingcacheError("KEY_INVALID", `the key of a call to "${method}" must be valid UTF-8`));
     else {
@@ -234,11 +227,6 @@ export class Dispatcher {
     queue.execution = undefined;
     this.#advance(queue);
   }
-}
-
-export function keyMissingError(method: string): RingcacheError {
-  const message = `"${method}" is one of the handlers, so it needs callOwner, from release 0.9.0 or later`;
-  return new RingcacheError("KEY_MISSING", message);
 }
 
 function isThenable(value: unknown): value is PromiseLike<unknown> {

@@ -6,16 +6,15 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { InFlight } from "../../base/in-flight.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { Feature, supports } from "../../config/features.ts";
 import type { CallHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { type Dispatcher, waitingBytesMax, waitingCallsMax } from "./dispatcher.ts";
 import { currentExecution } from "./handlers.ts";
 import type { LocalOutcomes, Resolvers } from "./local-outcomes.ts";
 import { PeerKind } from "./peer-kinds.ts";
 import type { Reply } from "./replies.ts";
-import { type Attempt, decodeAnswer, encodeKeyedCall, keyEndOf, keyTextOf, setAttempt } from "./rpc.ts";
+import { type Attempt, decodeAnswer, encodeKeyedCall, keyTextOf, setAttempt } from "./rpc.ts";
 
 /** Delay before the owner is looked up again, after the called node wasn't the owner or was unreachable. */
 const retryMs = 10;
@@ -138,7 +137,7 @@ export class OwnerCalls {
   }
 
   #send(call: PendingOwnerCall, leftMs: number): void {
-    const { map, nodeId } = this.#options.ring;
+    const { map, nodeId, peers } = this.#options.ring;
     const { partition } = call.request;
     const route = this.#routeOf(partition);
     const { owner: id, since } = map.assignments[partition]!;
@@ -154,7 +153,10 @@ export class OwnerCalls {
       const sent = new SentCall(call, route, id, () => this.#hold(route, call));
       route.since = since;
       if (id === nodeId) this.#sendLocally(call, sent, attempt, leftMs);
-      else this.#sendTo(owner, call, sent, attempt, leftMs);
+      else {
+        setAttempt(call.frame, attempt);
+        peers.call(owner, PeerKind.keyedCall, call.frame, leftMs, sent);
+      }
     }
   }
 
@@ -192,24 +194,6 @@ export class OwnerCalls {
       sizeBytes: frame.length,
       reply,
     });
-  }
-
-  #sendTo(
-    owner: Member,
-    { frame }: PendingOwnerCall,
-    sent: SentCall,
-    attempt: Attempt,
-    leftMs: number,
-  ): void {
-    const { peers } = this.#options.ring;
-    if (supports(aboutOf(owner).level, Feature.keyedCalls)) {
-      setAttempt(frame, attempt);
-      peers.call(owner, PeerKind.keyedCall, frame, leftMs, sent);
-    } else {
-      // Releases before 0.9.0 keep no order, and don't report that a long call has started.
-      sent.confirm();
-      peers.call(owner, PeerKind.rpc, frame.subarray(keyEndOf(frame)), leftMs, sent);
-    }
   }
 
   #routeOf(partition: number): Route {

@@ -1,5 +1,5 @@
 /** How the outcome of a call reaches its caller. */
-import { messageOf, type RingcacheError } from "../../base/errors.ts";
+import type { RingcacheError } from "../../base/errors.ts";
 import type { DirectRequest } from "../../peers/messages.ts";
 import { encodeAnswer, encodeFailure, encodeThrown, RpcStatus } from "./rpc.ts";
 
@@ -18,12 +18,9 @@ export interface Reply {
 
 export class RemoteReply implements Reply {
   readonly #request: DirectRequest;
-  readonly #isKeyed: boolean;
 
-  /** `isKeyed`: whether the caller has `Feature.keyedCalls`. */
-  constructor(request: DirectRequest, isKeyed: boolean) {
+  constructor(request: DirectRequest) {
     this.#request = request;
-    this.#isKeyed = isKeyed;
   }
 
   result(value: unknown): void {
@@ -35,16 +32,11 @@ export class RemoteReply implements Reply {
   }
 
   thrown(error: unknown): void {
-    const answer = this.#isKeyed
-      ? encodeThrown(error)
-      : encodeAnswer(RpcStatus.handlerFailed, messageOf(error));
-    this.#request.reply(answer);
+    this.#request.reply(encodeThrown(error));
   }
 
   failed(error: RingcacheError): void {
-    if (this.#isKeyed) this.#request.reply(encodeFailure(error));
-    else if (error.code === "METHOD_UNKNOWN") this.#request.reply(encodeAnswer(RpcStatus.methodUnknown));
-    else this.thrown(error);
+    this.#request.reply(encodeFailure(error));
   }
 
   refused(): void {
@@ -52,6 +44,6 @@ export class RemoteReply implements Reply {
   }
 
   started(): void {
-    if (this.#isKeyed) this.#request.replyPartly(encodeAnswer(RpcStatus.ok));
+    this.#request.replyPartly(encodeAnswer(RpcStatus.ok));
   }
 }

@@ -5,9 +5,9 @@ import { emptyMap } from "../partition-map/partition-map.ts";
 import { Calls } from "./calls.ts";
 import type { Handler } from "./handlers.ts";
 import { PeerKind } from "./peer-kinds.ts";
-import { decodeAnswer, encodeCall, rpcPayloadSizeBytesMax } from "./rpc.ts";
+import { decodeAnswer, encodeCall, encodeKeyedCall, rpcPayloadSizeBytesMax, setAttempt } from "./rpc.ts";
 
-/** A node's calls, as a caller of a release before 0.9.0 reaches them. */
+/** A node's calls, as a remote caller reaches them. */
 class Handlers {
   readonly #served = new Map<number, RequestHandler<DirectRequest>>();
   readonly #calls: Calls;
@@ -17,7 +17,7 @@ class Handlers {
     const peers = { handleInParts: this.#served.set.bind(this.#served) } as never;
     const ring = { nodeId: "b", config: { requestDeadlineMs: 1 }, peers, map: emptyMap(16), clients: [] };
     this.#calls = new Calls(ring, systemRuntime, {
-      admission: (partition) => (this.#owns(partition) ? "start" : "wait"),
+      admission: (partition) => (this.#owns(partition) ? "start" : "refuse"),
       tokenOf: String,
     });
   }
@@ -26,13 +26,14 @@ class Handlers {
     this.#calls.handlers.set(method, { isSerial: false, run });
   }
 
-  serve(request: Omit<DirectRequest, "replyPartly">, owns: () => boolean): void {
-    this.#owns = owns;
-    this.#served.get(PeerKind.rpc)!(request as DirectRequest);
+  serve(request: Omit<DirectRequest, "replyPartly">, owns?: (partition: number) => boolean): void {
+    if (owns) this.#owns = owns;
+    this.#served.get(owns ? PeerKind.keyedCall : PeerKind.rpc)!(request as DirectRequest);
   }
 }
 
-function ask(handlers: Handlers, payload: Buffer, owns = (): boolean => true): Promise<Buffer> {
+/** With `owns`, the payload is a keyed call. */
+function ask(handlers: Handlers, payload: Buffer, owns?: (partition: number) => boolean): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const reply = (bytes: Uint8Array): void => resolve(Buffer.from(bytes));
     try {
@@ -106,18 +107,21 @@ test("a call to a partition that isn't served here runs nothing", async () => {
     asked.push(partition);
     return partition === 7;
   };
-  const call = async (partition?: number) =>
-    decodeAnswer(await ask(handlers, encodeCall("count", 1, partition), owns as () => boolean), "count", "b");
+  const call = async (partition: number) => {
+    const frame = encodeKeyedCall(Buffer.from("key"), "count", 1, partition);
+    setAttempt(frame, { since: 0, waitMs: 1_000, isNested: false });
+    return decodeAnswer(await ask(handlers, frame, owns), "count", "b");
+  };
   expect(await call(8)).toEqual({ notOwner: true, payload: undefined });
   expect(await call(7)).toEqual({ notOwner: false, payload: 1 });
-  expect(await call()).toEqual({ notOwner: false, payload: 2 });
-  expect(asked).toEqual([8, 7]);
+  expect(decodeAnswer(await ask(handlers, encodeCall("count", 1)), "count", "b").payload).toBe(2);
+  expect(new Set(asked)).toEqual(new Set([8, 7]));
 });
 
 test("a truncated request throws synchronously, so that it closes the link instead of crashing the process", () => {
   for (const payload of [Buffer.alloc(0), Buffer.alloc(4), Buffer.alloc(5)]) {
     const request = { from: { id: "a", incarnation: "1" }, payload, hasRoom: () => true, reply: () => {} };
-    expect(() => echo().serve(request, () => true)).toThrow(RangeError);
+    expect(() => echo().serve(request)).toThrow(RangeError);
   }
 });
 

@@ -7,7 +7,7 @@ import { type ErrorCode, messageOf, type Outcome, RingcacheError } from "../../b
 import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
 
 const Kind = { none: 0, bytes: 1, json: 2 } as const;
-/** `thrown` and `failed` need `Feature.keyedCalls` at the caller, because earlier releases read them as `ok`. */
+/** Only 0.9.0 sends `methodUnknown` and `handlerFailed`, to a caller whose record it hasn't seen yet. */
 export const RpcStatus = {
   ok: 0,
   methodUnknown: 1,
@@ -83,18 +83,17 @@ export function encodeCall(
 
 export interface DecodedCall {
   readonly method: string;
-  /** Undefined if the call is addressed to the node. */
-  readonly partition: number | undefined;
+  /** Meaningless if the call is addressed to the node. */
+  readonly partition: number;
   readonly payload: unknown;
 }
 
 /** Throws if the frame is malformed. */
 export function decodeCall(frame: Buffer, at = 0): DecodedCall {
-  const partition = frame.readUInt32BE(at + 1);
   const nameEnd = at + callHeaderBytes + frame.readUInt8(at + 5);
   return {
     method: frame.toString("utf8", at + callHeaderBytes, nameEnd),
-    partition: partition === noPartition ? undefined : partition,
+    partition: frame.readUInt32BE(at + 1),
     payload: decodePayload(frame[at], frame, nameEnd),
   };
 }
@@ -111,7 +110,7 @@ export interface Attempt {
 
 /**
  * Format: u8 nested, f64 since, f64 wait, u32 key length, key, and a call as in {@link encodeCall}. The first three are
- * written by {@link setAttempt}. Needs `Feature.keyedCalls` at the receiver.
+ * written by {@link setAttempt}.
  */
 export function encodeKeyedCall(
   key: Uint8Array,

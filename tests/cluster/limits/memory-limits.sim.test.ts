@@ -1,8 +1,9 @@
 /** Memory limits of whole clusters, on the simulator's clock: replicas need room, and shares follow the limits. */
 import { describe, expect, test } from "vitest";
 import { isComplete } from "../../../src/cli/terminal/status-view.ts";
-import { thisRelease } from "../../../src/config/release.ts";
+import { TransferStage, yes } from "../../../src/node/replication/transfer-wire.ts";
 import { holds, isAtRest, livingMembers } from "../../../src/ring/partition-map/partition-map.ts";
+import { PeerKind } from "../../../src/ring/rpc/peer-kinds.ts";
 import { Cluster, type ClusterNode, type ClusterOptions } from "../../simulation/cluster.ts";
 import { Simulation } from "../../simulation/fakes/sim-runtime.ts";
 
@@ -225,12 +226,17 @@ describe("with --eviction none", () => {
     expect(await lostKeys()).toEqual([]);
   });
 
-  test("a sync from an owner that announces no size is aborted at the limit", async () => {
+  test("a sync without a reservation is aborted at the limit", async () => {
     const { cluster, node, start, fill, wait, remove, settled, status, warnings, peakBytes, lostKeys } =
-      world({
-        about: { ...thisRelease, release: "0.3.0", level: 3 },
-      });
+      world({});
     await start("n1", "n2", "n3");
+    for (const { peers } of ["n1", "n2"].map((id) => node(id).cache!.ring)) {
+      const request = peers.requestPromise.bind(peers);
+      peers.requestPromise = async (to, kind, payload, timeoutMs) =>
+        kind === PeerKind.handoff && payload[0] === TransferStage.reserve
+          ? yes
+          : request(to, kind, payload, timeoutMs);
+    }
     await fill(240);
     cluster.kill(node("n3"));
     await wait(15_000);

@@ -8,7 +8,6 @@ import { MapStore } from "../../../src/ring/partition-map/map-store.ts";
 import { holds } from "../../../src/ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../../src/ring/partition-map/slots.ts";
 import { silentLog } from "../../../src/telemetry/log.ts";
-import { folderOf } from "../../releases/releases.ts";
 import type { SharedProcess } from "../../support/shared-process.ts";
 import { networkStores, openSite } from "./site.ts";
 
@@ -132,22 +131,4 @@ test("an instance that can't reach its predecessor warns, succeeds it, and yield
   const later = await site.start("later").ready();
   await expectWritable(later);
   await expectSettled([later]);
-});
-
-test("members of 0.5.0 admit a former outsider, which recovers when they are killed", async (context) => {
-  const released = folderOf("55037c1d");
-  const site = await openSite("PostgreSQL", [...oldMachines, "new"], context);
-  const old = await Promise.all(oldMachines.map((machine) => site.start(machine, {}, released).ready()));
-  await old[0]!.fill(entries);
-  for (const machine of oldMachines) site.network.cut("new", machine);
-  const fresh = await site.start("new").ready();
-  expect(await fresh.run("return seen.events")).toContain("outsider");
-  for (const app of old) expect(await app.run("return seen.events")).not.toContain("member-unreadable");
-  for (const machine of oldMachines) site.network.heal("new", machine);
-  await fresh.run("await cache.whenJoined()");
-  await expectSettled([fresh, ...old]);
-  expect(await fresh.count(entries)).toBe(entries);
-
-  await killWithoutGrace(site, oldMachines, old);
-  await expectWritable(fresh);
 });

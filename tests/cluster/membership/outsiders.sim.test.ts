@@ -1,7 +1,6 @@
 /** A laptop reaches production's coordination store, but not its members. */
 
 import { expect, test } from "vitest";
-import { thisRelease } from "../../../src/config/release.ts";
 import { removeMembers } from "../../../src/ring/recovery/remove-members.ts";
 import { Ring } from "../../../src/ring/ring.ts";
 import { type App, type AppOptions, Fleet } from "../../simulation/fleet.ts";
@@ -259,10 +258,9 @@ test("a removed member hands its partitions over first", async () => {
   expect(await fleet.read(others[0]!)).toEqual(["kept"]);
 });
 
-test("remove changes nothing if a member is unknown or too old to obey", async () => {
+test("remove changes nothing if a member is unknown", async () => {
   const fleet = new Fleet();
-  await fleet.found(["p1"], { about: { ...thisRelease, release: "0.4.0", level: 4 } });
+  await fleet.found(["p1"]);
   await expect(remove(fleet, "p1", "p9")).rejects.toThrow('There is no member "p9". Members: p1.');
-  await expect(remove(fleet, "p1")).rejects.toThrow("Stop its process at p1:7000");
   expect(fleet.store.peek("cache-platform-ring", "removed")).toBeUndefined();
 });

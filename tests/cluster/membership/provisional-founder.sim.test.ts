@@ -1,7 +1,6 @@
 /** An instance is replaced by one that can't reach it, and which therefore looks like a stray laptop. */
 import { expect, test } from "vitest";
 import { backedCache } from "../../../src/adapters/store.ts";
-import { thisRelease } from "../../../src/config/release.ts";
 import { type App, type AppOptions, Fleet } from "../../simulation/fleet.ts";
 
 /** `a` runs first, and the others wait as outsiders until it has stopped. Only `p1` to `p3` reach other machines. */
@@ -140,7 +139,6 @@ test("an outsider leaves a single member its entries through a long store outage
 test.each<[string, AppOptions, AppOptions]>([
   ["it has a new data folder", { hasDisk: true }, {}],
   ["the member wanted to wait for an operator", {}, { membersLost: "wait" }],
-  ["the member ran 0.5.0", {}, { about: { ...thisRelease, release: "0.5.0", level: 5 } }],
 ])("an outsider founds no cluster if %s", async (_, options, oldOptions) => {
   const { fleet, apps } = await replace(["b"], options, oldOptions);
   await fleet.wait(150_000);

@@ -1,6 +1,5 @@
 /** Members vanish together with their addresses, and new ones start elsewhere. */
 import { expect, test } from "vitest";
-import { thisRelease } from "../../../src/config/release.ts";
 import { isAtRest } from "../../../src/ring/partition-map/partition-map.ts";
 import { Ring } from "../../../src/ring/ring.ts";
 import { type App, type AppOptions, Fleet } from "../../simulation/fleet.ts";
@@ -8,7 +7,6 @@ import { type App, type AppOptions, Fleet } from "../../simulation/fleet.ts";
 const oldIds = ["o1", "o2", "o3", "o4"];
 const newIds = ["n1", "n2"];
 const command = "`ringcache recover --accept-loss --platform cache-platform --nats simulation`";
-const released = { about: { ...thisRelease, release: "0.4.0", level: 4 } };
 
 interface Replacement {
   old?: AppOptions;
@@ -53,7 +51,6 @@ test("partitions restart at once if all members were stopped normally", async ()
 test.each<[string, Replacement]>([
   ["the old members opted out", { old: { membersLost: "wait" } }],
   ["the new members opt out", { next: { membersLost: "wait" } }],
-  ["the old members ran 0.4.0", { old: released }],
   ["the old members had disks", { old: { hasDisk: true } }],
 ])("partitions keep waiting, with a warning, if %s", async (_, replacement) => {
   const { fleet, status } = await replace(replacement);

@@ -87,7 +87,7 @@ const hello = encodeHello(
     clusterName: "cache-platform",
     from: someone,
     to: { id: "node-1", incarnation: "fedcba9876543210" },
-    protocols: [2, 3],
+    protocols: [4, 4],
   },
   Buffer.alloc(16, 2),
 );

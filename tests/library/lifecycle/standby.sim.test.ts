@@ -1,7 +1,6 @@
 /** Applications that keep using the cache after their shutdown signal. */
 import { expect, test } from "vitest";
 import { sleep } from "../../../src/base/runtime.ts";
-import { thisRelease } from "../../../src/config/release.ts";
 import { type App, Fleet } from "../../simulation/fleet.ts";
 
 const idsOf = (count: number, name = "worker") => Array.from({ length: count }, (_, i) => `${name}-${i}`);
@@ -82,14 +81,4 @@ test("a job without a disk that is killed on standby leaves the worker's disk va
   const next = fleet.start("worker", { hasDisk: true });
   await fleet.settled([next]);
   expect(await fleet.read(next)).toEqual(["last"]);
-});
-
-test("below feature level 7, a signal hands over without announcing a standby", async () => {
-  const fleet = new Fleet();
-  const [old] = (await fleet.found(["old"], { about: { ...thisRelease, level: 6 } })) as [App];
-  const app = fleet.start("new");
-  await fleet.settled([old, app]);
-  await signal(fleet, [app]);
-  expect(JSON.stringify(old.node!.ring.map)).not.toContain("standby");
-  expect(app.node!.ring.ownedPartitions()).toEqual([]);
 });

@@ -4,6 +4,12 @@ import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { expect, onTestFinished } from "vitest";
+import { systemRuntime } from "../../../src/base/runtime.ts";
+import { thisRelease } from "../../../src/config/release.ts";
+import { connectStore } from "../../../src/ring/open-coordination.ts";
+import { baseKeys } from "../../../src/ring/partition-map/map-bases.ts";
+import { readEntries } from "../../../src/ring/recovery/stored-cluster.ts";
+import { silentLog } from "../../../src/telemetry/log.ts";
 import { expectEntries, writeEntries } from "../../support/clients/numbered-entries.ts";
 import { Cluster, type NodeProcess, settled } from "../../support/processes/node-process.ts";
 
@@ -42,11 +48,30 @@ export async function expectClusters(level: number, store: string, data: string)
   const { diskless, durable } = await start(store, data);
   await expectEntries(durable[1]!, 1);
   for (const node of [diskless, ...durable]) {
-    // A cluster that had not read the store would start at this release's level, or restore its map from a disk.
-    expect((await node.status()).feature_level).toBe(level);
+    expect((await node.status()).feature_level).toBe(thisRelease.level);
+    // A cluster that had not read the store would restore its map from a disk, or begin with epoch 1.
     expect(node.events("table-restored")).toEqual([]);
+    expect((await node.status()).epoch).toBeGreaterThan(1);
+  }
+  for (const nodes of [[diskless], durable]) {
+    const raisedFrom = nodes.flatMap((node) => node.events("feature-level").map(({ before }) => before));
+    expect([...new Set(raisedFrom)]).toEqual(level < thisRelease.level ? [level] : []);
   }
   expect(ids.flatMap((id) => readdirSync(join(data, id, "attic")))).toEqual([]);
+}
+
+/** Copies both clusters' records from NATS to a coordination folder, so that a test can read them without a server. */
+export async function copyRecords(url: string, path: string): Promise<void> {
+  const common = { nats: {}, runtime: systemRuntime, log: silentLog };
+  const source = await connectStore({ ...common, address: { kind: "nats", url } });
+  const target = await connectStore({ ...common, address: { kind: "folder", path } });
+  for (const name of ["cache-platform", "diskless"].flatMap((one) => [`${one}-ring`, `${one}-members`])) {
+    const [from, to] = [await source.openBucket(name), await target.openBucket(name)];
+    const bases = await Promise.all(baseKeys.map((key) => from.get(key)));
+    for (const entry of [...bases, ...(await readEntries(from))])
+      if (entry) await to.create(entry.key, entry.value);
+  }
+  await Promise.all([source.close(), target.close()]);
 }
 
 /** Packs a folder into one file, because a coordination folder has a `.gitignore` that excludes all of it. */

@@ -1,10 +1,12 @@
 /** Files written by each release that has persistence. `tests/releases/fixtures.upgrade.ts` explains how to record them. */
-import { cpSync, mkdtempSync, rmSync } from "node:fs";
+import { cpSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { thisRelease } from "../../../src/config/release.ts";
 import { releases } from "../releases.ts";
 import { checkout, connect, ringcache, startDev } from "./dev-cluster.ts";
+import { expectBacked } from "./stored-backed.ts";
 import { expectClusters, extract, temporaryFolder } from "./stored-cluster.ts";
 import { decompressData, expectEntries, password } from "./stored-files.ts";
 import { expectPool } from "./stored-pool.ts";
@@ -19,7 +21,12 @@ describe.each(releases.filter(({ level }) => level >= 2))("files of $version", (
   afterAll(() => rmSync(files, { recursive: true, force: true }));
 
   test("a data folder opens with all entries", async () => {
-    await expectEntries(await startDev(checkout, ["--data", join(files, "data")]));
+    const dev = await startDev(checkout, ["--data", join(files, "data")]);
+    await expectEntries(dev);
+    expect(await (await fetch(`${dev.url}/status`)).json()).toMatchObject({
+      feature_level: thisRelease.level,
+    });
+    expect(readdirSync(join(files, "data/node-1")).filter((name) => name.endsWith(".json"))).toEqual([]);
   });
 
   test("a backup restores all entries", async () => {
@@ -53,8 +60,8 @@ describe.each(releases.filter(({ level }) => level >= 2))("files of $version", (
   });
 });
 
-test.each(releases.filter(({ level }) => level >= 4))(
-  "clusters resume from a coordination folder of $version",
+test.each(releases.filter(({ level }) => level >= 2))(
+  "clusters resume from the coordination records of $version",
   async ({ version, level }) => {
     const files = temporaryFolder();
     extract(new URL(`fixtures/${version}/clusters.json.gz`, import.meta.url), files);
@@ -64,9 +71,18 @@ test.each(releases.filter(({ level }) => level >= 4))(
 
 test.each(releases.filter(({ level }) => level >= 5))(
   "one worker opens the data folder of a pool of $version",
-  async ({ version, level }) => {
+  async ({ version }) => {
     const home = temporaryFolder();
     extract(new URL(`fixtures/${version}/pool.json.gz`, import.meta.url), home);
-    await expectPool(level, home, 1);
+    await expectPool(home, 1);
+  },
+);
+
+test.each(releases.filter(({ level }) => level >= 9))(
+  "a backed cache of $version keeps its saved rows and unsaved entries",
+  async ({ version }) => {
+    const home = temporaryFolder();
+    extract(new URL(`fixtures/${version}/backed.json.gz`, import.meta.url), home);
+    await expectBacked(home);
   },
 );

@@ -2,6 +2,7 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished } from "vitest";
+import { thisRelease } from "../../../src/config/release.ts";
 import { SharedProcess } from "../../support/shared-process.ts";
 
 const entries = 200;
@@ -51,9 +52,9 @@ export async function writePool(release: string, home: string): Promise<void> {
   await killPool(workers);
 }
 
-export async function expectPool(level: number, home: string, length: number): Promise<void> {
+export async function expectPool(home: string, length: number): Promise<void> {
   expect(readdirSync(join(home, "data"))).toEqual(expect.arrayContaining(["worker-2", "worker-3"]));
   const workers = await startPool(home, length);
   for (const worker of workers) await expectPoolEntries(worker);
-  expect(await workers[0]!.run("return (await cache.status()).feature_level")).toBe(level);
+  expect(await workers[0]!.run("return (await cache.status()).feature_level")).toBe(thisRelease.level);
 }

@@ -14,9 +14,11 @@ export function atticFilesOf(disk: SimDisk): string[] {
 
 /** `key=value@expiry` of every entry in its partitions and its attic. The disk is left untouched. */
 export async function entriesOn(disk: SimDisk, partitions: number): Promise<string[]> {
-  const identity = ["identity.json", "identity.state"].find((name) => disk.names.has(name));
-  if (identity === undefined) return [];
-  const mark = Number.parseInt(JSON.parse(disk.content(identity).toString()).content.disk.slice(0, 8), 16);
+  if (!disk.names.has("identity.state")) return [];
+  const mark = Number.parseInt(
+    JSON.parse(disk.content("identity.state").toString()).content.disk.slice(0, 8),
+    16,
+  );
   const sim = new Simulation(1);
   const stores = testStores();
   const loader = new SavedPartitions(stores);

@@ -52,14 +52,13 @@ export class PartitionPair {
   readonly #space = new Keyspace(this.owner);
   nowMs = 1_000;
   /** Whether the replica supports patch effects. */
-  mayPatch = true;
   /** The size of the values that the last batch sent to the replica. */
   effectBytes = 0;
   #lsn = 0;
 
   run(...parts: Operation[]): Plain[] {
     const space = this.#space;
-    space.begin(this.nowMs, ++this.#lsn, true, this.mayPatch);
+    space.begin(this.nowMs, ++this.#lsn, true);
     const sent = decodeOperations(encodedOperations(parts));
     const results = execute(
       space,

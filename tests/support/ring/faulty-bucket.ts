@@ -1,12 +1,13 @@
 /** A bucket wrapper that injects the read and write faults that NATS can produce. */
 
 import { RingcacheError } from "../../../src/base/errors.ts";
-import type {
-  Bucket,
-  Entry,
-  Watch,
-  WatchHandlers,
-  WriteResult,
+import {
+  type Bucket,
+  type Entry,
+  quietPrefix,
+  type Watch,
+  type WatchHandlers,
+  type WriteResult,
 } from "../../../src/coordination/coordination.ts";
 
 export type Fault =
@@ -36,6 +37,8 @@ export class FaultyBucket implements Bucket {
    */
   #deaf = false;
   writes = 0;
+  /** Exempts the bases of partition maps from {@link faults} and {@link writes}. */
+  sparesBases = false;
   readonly #bucket: Bucket;
   #late: (() => Promise<WriteResult>)[] = [];
   #held: (() => void)[] = [];
@@ -78,15 +81,15 @@ export class FaultyBucket implements Bucket {
   }
 
   create(key: string, value: Uint8Array): Promise<WriteResult> {
-    return this.#write(() => this.#bucket.create(key, value));
+    return this.#write(key, () => this.#bucket.create(key, value));
   }
 
   update(key: string, value: Uint8Array, revision: number): Promise<WriteResult> {
-    return this.#write(() => this.#bucket.update(key, value, revision));
+    return this.#write(key, () => this.#bucket.update(key, value, revision));
   }
 
   remove(key: string, revision: number): Promise<WriteResult> {
-    return this.#write(() => this.#bucket.remove(key, revision));
+    return this.#write(key, () => this.#bucket.remove(key, revision));
   }
 
   forget(key: string, revision: number): Promise<void> {
@@ -130,7 +133,8 @@ export class FaultyBucket implements Bucket {
     for (const go of held) go();
   }
 
-  async #write(run: () => Promise<WriteResult>): Promise<WriteResult> {
+  async #write(key: string, run: () => Promise<WriteResult>): Promise<WriteResult> {
+    if (this.sparesBases && key.startsWith(quietPrefix) && !this.cutOff) return run();
     this.writes++;
     if (this.cutOff || this.#unreportedLosses.length > 0) throw noAnswer();
     switch (this.faults.shift() ?? "none") {

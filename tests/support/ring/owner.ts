@@ -168,6 +168,7 @@ export class Owner {
   ) {
     this.runtime = runtime;
     this.bucket = bucket;
+    bucket.sparesBases = true;
     const options = { partitions, runtime, log: silentLog };
     this.mapStore = new MapStore({ ...options, bucket, writer: "a" });
     this.planner = new MapStore({ ...options, bucket: planners, writer: "planner" });

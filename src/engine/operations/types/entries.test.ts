@@ -30,7 +30,7 @@ beforeEach(() => {
 
 /** Executes the operation, replicates its effects, and checks that the replica matches. */
 function run(request: Operation): Result {
-  space.begin(nowMs, lsn + 1, true, true);
+  space.begin(nowMs, lsn + 1, true);
   const result = detached(execute(space, request));
   if (space.changes > 0) lsn++;
   const { effects } = decodeEffects(encodeEffects(Buffer.alloc(0), space.effects));

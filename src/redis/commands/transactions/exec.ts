@@ -1,3 +1,8 @@
+/**
+ * Executes a queued transaction: as one atomic batch if it fits in one partition, otherwise under slot locks. Commands
+ * that touch no data run after the commit. A transaction that publishes takes locks even for a batch, because they
+ * order its messages.
+ */
 import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
 import { detached, isLimitError, isOverLimit, type Result } from "../../../engine/keyspace/result.ts";
 import type { Call, Handler } from "../../execution/call.ts";
