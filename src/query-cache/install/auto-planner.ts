@@ -54,7 +54,7 @@ export class AutoPlanner {
     this.#problems = problems;
   }
 
-  /** The tables that are banned for their costs, unless `reads` or an earlier release has brought their triggers back. */
+  /** The tables that are banned for their costs, unless `reads` or `install()` has brought their triggers back. */
   get banned(): string[] {
     return this.#ledger.removed.filter((table) => !this.#watched.some(({ name }) => name === table));
   }

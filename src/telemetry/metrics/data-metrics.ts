@@ -40,7 +40,7 @@ export const operationMetrics: readonly Metric[] = [
     help: "Library reads by what answered them: this process's `near` cache, a partition that it is the `owner` of, its `replica`, or a `remote` owner.",
     labels: ["source"],
     advice:
-      "Only `remote` reads need a message. With n nodes, expect a share of `(backups + 1) / n` without one; much less means that keys change often or the feature level is below 4.",
+      "Only `remote` reads need a message. With n nodes, expect a share of `(backups + 1) / n` without one; much less means that keys change often.",
     read: ({ reads }) => Object.entries(reads).map(([source, value]) => ({ labels: { source }, value })),
   },
   {
