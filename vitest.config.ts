@@ -56,7 +56,7 @@ const otherEcosystems = [
   "tests/operations/deploy/kubernetes.test.ts",
 ];
 /** Split between the full and the extended tier by `releasesOfTier`. */
-const upgrades = ["tests/releases/{node-kind,operations,rolling}.upgrade.ts"];
+const upgrades = ["tests/releases/{node-kind,rolling}.upgrade.ts"];
 /** The quick tier's files outside `src`. They need nothing but git and Node. Any other file there joins the full tier. */
 const standalone = [
   ...sampled,

@@ -43,7 +43,7 @@ const applications = ["tests/library/", "tests/adapters/session", ...inTests("do
 const deployments = "tests/library/lifecycle/deployments";
 const deployedExamples = inTests("operations/deploy", "application", "postgres-example");
 const queryRecipes = inTests("docs/recipes", "query-recipes", "recipe-coverage");
-const queryCache = ["tests/query-cache/", "tests/releases/query-cache", ...queryRecipes, ...deployedExamples];
+const queryCache = ["tests/query-cache/", "tests/releases/query-", ...queryRecipes, ...deployedExamples];
 const ownedState = [...inTests("docs", "counters", "recipes/owned-state"), "tests/cluster/state/"];
 const runner = ["tests/repository/test-"];
 
@@ -55,7 +55,7 @@ export const suitesByPath = {
   "src/query-cache/": ["src/query-cache/", ...queryCache],
   "src/register/": [
     "tests/query-cache/register/",
-    "tests/releases/query-cache-flag",
+    "tests/releases/query-cache",
     ...deployedExamples,
     ...packaging,
   ],

@@ -101,6 +101,18 @@ describe("without a cluster", () => {
     expect(await ask(["get", "k"], { RINGCACHE_URL: url })).toEqual({ code: 1, stdout: "", stderr });
   });
 
+  test("get doesn't mistake another server's 404 for a cache miss", async () => {
+    const reply = "HTTP/1.1 404 Not Found\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
+    const server = createServer((socket) => socket.once("data", () => socket.end(reply))).listen(
+      0,
+      "127.0.0.1",
+    );
+    await once(server, "listening");
+    const url = `http://127.0.0.1:${(server.address() as { port: number }).port}`;
+    const ended = await ask(["get", "k", "--url", url]).finally(() => server.close());
+    expect(ended).toMatchObject({ code: 1, stderr: expect.stringContaining("no /entries route") });
+  });
+
   test("a timeout prints a one-line error and exits with code 1", async () => {
     const server = createServer((socket) => socket.on("error", () => {})).listen(0, "127.0.0.1");
     await once(server, "listening");

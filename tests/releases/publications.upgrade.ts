@@ -103,16 +103,17 @@ test.each(["ringcache", "an administrator"])(
   },
 );
 
-test("the table of a running 0.4.0 node leaves the publication, and both releases survive a database crash", async () => {
+test("the table that a 0.4.0 node has created leaves the publication, and the cluster survives a database crash", async () => {
   const cluster = new Cluster(publisher.url, ["--partitions", "16"]);
   try {
     await subscribe();
     const old = await cluster.spawn("old", { script: programOf(releases[3].commit) }).serving();
-    await writeEntries(old, 0);
     await expect.poll(() => subscriber.output).toMatch(/ERROR: .*ringcache.* does not exist/);
+    await old.terminate();
     const current = await cluster.start("new");
-    const nodes = [old, current];
+    const nodes = [current, await cluster.start("other")];
     await settled(nodes);
+    await writeEntries(current, 0);
     await subscriber.sql(
       sqlIn((await current.logged("store-published", 60_000, ({ msg }) => msg.includes("now unlogged"))).msg),
     );

@@ -2,8 +2,16 @@
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { attach } from "../query-cache/attach/application.ts";
-import { invalidatedBy, ledgerOf, log, seven, useServer } from "../query-cache/shop.ts";
-import { folderOf } from "./releases.ts";
+import {
+  expectBypassed,
+  expectCached,
+  invalidatedBy,
+  ledgerOf,
+  log,
+  seven,
+  useServer,
+} from "../query-cache/shop.ts";
+import { folderOf, lastRelease } from "./releases.ts";
 
 const { empty } = useServer();
 const releases = [
@@ -12,14 +20,19 @@ const releases = [
 ] as const;
 const tables = { products: ["id", "category_id"], categories: ["id"] };
 
-/** The application runs, but the `install()` with which it has started could lock nothing. */
-async function installedBy(commit: string) {
-  const shop = await empty();
+/** Opens query caches of that commit's release, in a cluster of their own. */
+async function queryCachesOf(commit: string, url: string) {
   const load = (file: string) => import(`${pathToFileURL(folderOf(commit))}/dist/${file}.js`);
   const cache = await (await load("testing")).createTestCache();
   onTestFinished(() => cache.close());
   const { queryCache } = await load("adapters/postgres");
-  const openOld = (tables: object) => queryCache(cache, { url: shop.urlFor(), tables });
+  return (tables: object) => queryCache(cache, { url, tables });
+}
+
+/** The application runs, but the `install()` with which it has started could lock nothing. */
+async function installedBy(commit: string) {
+  const shop = await empty();
+  const openOld = await queryCachesOf(commit, shop.urlFor());
   const old = openOld(tables);
   await old.install();
   const other = await shop.connect();
@@ -52,25 +65,40 @@ const [byRow, byColumn] = [
 ];
 
 test.for(releases)("the triggers of %s work by row until install() can upgrade them", async ([, commit]) => {
-  const { queries, old, survivors, warnings, sql } = await installedBy(commit);
+  const { queries, survivors, warnings } = await installedBy(commit);
   expect(warnings.join()).toMatch(/couldn't upgrade the triggers: .*lock on ringcache.ringcache_changes/);
   expect(await survivors()).toEqual(byRow);
   await queries.install();
   expect(await survivors()).toEqual(byColumn);
+});
 
-  const triggers = "SELECT oid, xmin::text FROM pg_trigger ORDER BY oid";
-  const upgraded = await sql(triggers);
-  for (const release of [old, queries]) await release.install();
-  expect(await sql(triggers)).toEqual(upgraded);
-  const price = () =>
-    old.getOrSet("price", () => sql("SELECT price FROM products WHERE id = 7"), {
-      ttl: "1h",
-      reads: { products: { id: 7 } },
-    });
-  expect(await price()).toEqual([{ price: 12 }]);
-  await sql("UPDATE products SET price = 1 WHERE id = 7");
-  await old.sync();
-  expect(await price()).toEqual([{ price: 1 }]);
+test("the triggers and the log of the last release work by column without an upgrade", async () => {
+  const { survivors, warnings } = await installedBy(lastRelease.commit);
+  expect([await survivors(), warnings]).toEqual([byColumn, []]);
+});
+
+test("a partitioned table is bypassed while it has triggers of 0.6.0, and MERGE is followed after install()", async () => {
+  const { open, urlFor, sql } = await empty();
+  await sql(`CREATE TABLE orders (id int, region int) PARTITION BY LIST (region);
+    CREATE TABLE east PARTITION OF orders FOR VALUES IN (1); CREATE TABLE west PARTITION OF orders DEFAULT;
+    INSERT INTO orders VALUES (1, 1)`);
+  const watched = { ...tables, orders: ["id"] };
+  const order = { orders: { id: 1 } };
+  await (await queryCachesOf("4a000d75", urlFor()))(watched).install();
+  const queries = open({ tables: watched });
+  const [{ server_version_num }] = await sql("SHOW server_version_num");
+  // Without MERGE, the earlier triggers miss nothing.
+  if (server_version_num < 150_000) return await expectCached(queries, order);
+  await expectBypassed(queries, /public.orders.*outdated.*run install/, order);
+
+  // A role that can't replace the triggers could call install() before the upgrade, and still can.
+  await sql((await queryCachesOf("4a000d75", urlFor("other")))(watched).installSql());
+  await open({ url: urlFor("other"), tables: watched }).install();
+
+  await queries.install();
+  const merge =
+    "MERGE INTO orders USING (VALUES (1)) s (n) ON id = n WHEN MATCHED THEN UPDATE SET region = -region";
+  expect(await invalidatedBy(queries, () => sql(merge), [order, seven])).toEqual([order]);
 });
 
 test("a migration upgrades the triggers if it can lock them, and keeps its lock_timeout", async () => {
@@ -154,16 +182,17 @@ const revisions = `SELECT DISTINCT proname = 'ringcache_prune' AS is_prune, pros
   FROM pg_proc WHERE proname ~ '^ringcache_(log|prune)' ORDER BY 1`;
 const allCurrent = [false, true].map((is_prune) => ({ is_prune, is_current: true }));
 
-test.for([...releases, ["0.8.0", "9beead67"]])(
-  "install() upgrades the triggers and the prune function of %s, which then uses them and leaves them",
+test.for([...releases, ["0.8.0", "9beead67"], [lastRelease.version, lastRelease.commit]])(
+  "after install() on the objects of %s, all functions are current, and the last release uses them and leaves them",
   async ([, commit]) => {
-    const { queries, old, sql } = await installedBy(commit);
+    const { queries, sql, urlFor } = await installedBy(commit);
+    const last = (await queryCachesOf(lastRelease.commit, urlFor()))(tables);
     await queries.install();
     expect(await sql(revisions)).toEqual(allCurrent);
     const versions =
       "SELECT oid, xmin::text FROM pg_proc UNION ALL SELECT oid, xmin::text FROM pg_trigger ORDER BY 1";
     const upgraded = await sql(versions);
-    for (const release of [old, queries]) await release.install();
+    for (const release of [last, queries]) await release.install();
     expect(await sql(versions)).toEqual(upgraded);
     const [eight, nine] = [{ products: { id: 8 } }, { products: { id: 9 } }];
     for (const [write, expected] of [
@@ -173,7 +202,7 @@ test.for([...releases, ["0.8.0", "9beead67"]])(
       ["TRUNCATE products", [seven, eight, nine]],
     ] as const) {
       const change = () => sql(`${write}; COMMIT; SELECT ringcache.ringcache_prune('0', 100)`);
-      expect(await invalidatedBy(old, change, [seven, eight, nine]), write).toEqual(expected);
+      expect(await invalidatedBy(last, change, [seven, eight, nine]), write).toEqual(expected);
     }
   },
 );
@@ -200,16 +229,13 @@ test("under REPEATABLE READ, triggers don't call a prune function that 0.8.0 has
   expect(await hasPruned()).toBe(true);
 });
 
-test.for([...releases, ["0.8.0", "9beead67"] as const])(
-  "a reader of %s isn't disturbed by the ledger's rows in its log",
-  async ([, commit]) => {
-    const { old, ...shop } = await installedBy(commit);
-    const app = await attach(shop as never, { tables: "auto", except: ["sessions"] });
-    await app.queries.install(Object.keys(tables));
-    expect(await invalidatedBy(old, app.review)).toEqual([]);
-    expect(await ledgerOf(shop as never)).toHaveLength(1);
-    expect(
-      await invalidatedBy(old, () => shop.sql("UPDATE products SET price = 0").then(app.review)),
-    ).toEqual([seven]);
-  },
-);
+test("a reader of the last release isn't disturbed by the ledger's rows in its log", async () => {
+  const { old, ...shop } = await installedBy(lastRelease.commit);
+  const app = await attach(shop as never, { tables: "auto", except: ["sessions"] });
+  await app.queries.install(Object.keys(tables));
+  expect(await invalidatedBy(old, app.review)).toEqual([]);
+  expect(await ledgerOf(shop as never)).toHaveLength(1);
+  expect(await invalidatedBy(old, () => shop.sql("UPDATE products SET price = 0").then(app.review))).toEqual([
+    seven,
+  ]);
+});

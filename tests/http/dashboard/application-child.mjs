@@ -1,10 +1,10 @@
-/** An application that runs the functions it is sent. Arguments: the module with `createCache`, and its options. */
+/** An application that runs the functions it is sent. Its argument is the options of `createCache`. */
 import { createInterface } from "node:readline";
 import { runInThisContext } from "node:vm";
 
-const [library, options] = process.argv.slice(2);
+const [options] = process.argv.slice(2);
 const { entryPoint = "createCache", queryOptions, ...rest } = JSON.parse(options);
-const cache = await (await import(library))[entryPoint](rest);
+const cache = await (await import("ringcache"))[entryPoint](rest);
 const database = queryOptions && (await attach());
 for await (const line of createInterface({ input: process.stdin })) {
   const [id, source] = JSON.parse(line);

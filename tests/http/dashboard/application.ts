@@ -17,9 +17,8 @@ export interface Database {
 export class Application extends Program {
   #runs = 0;
 
-  /** `library`: the entry point of another release. */
-  constructor(options: Readonly<Record<string, unknown>>, library = "ringcache") {
-    super([library, JSON.stringify(options)], script);
+  constructor(options: Readonly<Record<string, unknown>>) {
+    super([JSON.stringify(options)], script);
   }
 
   /** Runs `work` in the application. It is sent as source text, so it can't use variables from outside. */

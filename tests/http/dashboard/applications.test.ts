@@ -6,11 +6,9 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { KeyPage } from "../../../src/http/keys/browse.ts";
 import type { Cache } from "../../../src/index.ts";
-import type { NamespaceReport } from "../../../src/reports/namespace-report.ts";
 import type { StatusReport } from "../../../src/reports/report.ts";
 import { hashOf } from "../../../src/users/password.ts";
 import { userLine } from "../../../src/users/user-lines.ts";
-import { folderOf, releases } from "../../releases/releases.ts";
 import { TestAuthority } from "../../support/certificates.ts";
 import { launchBrowser, ObservedPage, openPage } from "../../support/clients/browser.ts";
 import { ask } from "../../support/command.ts";
@@ -27,8 +25,8 @@ let member: Application;
 let client: Application;
 let url: string;
 
-function application(options: Record<string, unknown>, library?: string): Promise<Application> {
-  return cluster.add(new Application({ coordination: nats.url, ...options }, library)).run();
+function application(options: Record<string, unknown>): Promise<Application> {
+  return cluster.add(new Application({ coordination: nats.url, ...options })).run();
 }
 
 function dashboard(...args: string[]): Dashboard {
@@ -412,51 +410,4 @@ test.each([
   await search(page, "cart:7");
   await expect.poll(() => page.evaluate(isValueSeen)).toBe(true);
   await watched.screenshot(`applications-${name}`, true);
-});
-
-test("with 0.3.0 processes, the dashboard shows what they report, names what is missing, and doesn't break them", async () => {
-  const released = join(folderOf(releases[2].commit), "dist", "index.js");
-  const platform = "mixed";
-  const old = await application({ platform, node: "old", near }, released);
-  const oldClient = await application({ platform, node: "old-job", role: "client" }, released);
-  const address = await dashboard("--platform", platform).url();
-  const { page } = await visit(address);
-  // No member can relay yet.
-  await page.locator("#namespaces", { hasText: "could not be reached: old-job." }).waitFor();
-  const current = await application({ platform, node: "new" });
-  const load = async (cache: Cache<unknown>): Promise<void> => {
-    const own = cache.namespace(cache.node.nodeId, { serializer: "structured" });
-    await own.set("set", new Set([1]));
-    await own.getOrSet("nobody", () => undefined, { negativeTtl: "1h" });
-    for (let i = 0; i < 100; i++)
-      if (!((await own.get("set")) instanceof Set)) throw new Error("a read failed");
-  };
-  for (const one of [old, oldClient, current]) await one.run(load);
-  await expect.poll(() => totals(page, "new")).toEqual(["100", "0", "0", "1", "1"]);
-  await expect
-    .poll(() => page.locator("#namespaces .notice").allTextContents())
-    .toEqual([expect.stringMatching(/older release: old, old-job\.$/)]);
-  const busy = async (): Promise<string[]> =>
-    (await json<NamespaceReport>("/namespaces", address)).namespaces
-      .filter(({ namespace, per_second }) => namespace !== "new" && per_second.hits > 0)
-      .map(({ namespace }) => namespace);
-  await expect.poll(busy).toEqual(["old", "old-job"]);
-  expect(await search(page, "*")).toEqual(["new:set", "old-job:set", "old:set"]);
-  expect(await page.locator("#keys").textContent()).toContain(
-    "hidden until the cluster reaches feature level 4",
-  );
-  await press(page, "old:set");
-  expect(await page.locator("pre").textContent()).toBe("Set(1) { 1 }");
-  expect(await json("/keys?state=stale", address)).toMatchObject({ error: { code: "UPGRADE_INCOMPLETE" } });
-  for (const one of [old, oldClient]) await one.run(load);
-});
-
-test("a cluster of 0.2.0 can't list keys, but a key is still looked up", async () => {
-  const released = join(folderOf(releases[1].commit), "dist", "index.js");
-  const old = await application({ platform: "older", node: "old" }, released);
-  await old.run((cache) => cache.set("k", 12345));
-  const { page } = await openPage(browser, await dashboard("--platform", "older").url());
-  onTestFinished(() => page.close());
-  await search(page, "k");
-  expect(await page.locator("#keys").textContent()).toMatch(/UPGRADE_INCOMPLETE.*Size5 B.*Partition.*old/s);
 });

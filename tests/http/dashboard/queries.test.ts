@@ -1,9 +1,6 @@
-/** The query cache in `ringcache status` and the dashboard, for applications that share only PostgreSQL. */
-import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import type { QueryCacheStatus } from "../../../src/adapters/postgres.ts";
-import { folderOf, releases } from "../../releases/releases.ts";
 import { launchBrowser, openPage } from "../../support/clients/browser.ts";
 import { ask } from "../../support/command.ts";
 import { Cluster } from "../../support/processes/node-process.ts";
@@ -30,8 +27,8 @@ afterAll(async () => {
   await server?.stop();
 });
 
-function application(options: Record<string, unknown>, library?: string): Promise<Application> {
-  return cluster.add(new Application({ coordination: server.url, partitions: 8, ...options }, library)).run();
+function application(options: Record<string, unknown>): Promise<Application> {
+  return cluster.add(new Application({ coordination: server.url, partitions: 8, ...options })).run();
 }
 
 async function visit(platform: string) {
@@ -172,29 +169,4 @@ test("a query cache's panel and warnings come and go with it, and long lists lea
   await one.run((cache) => Object(cache)[Symbol.for("ringcache.queryBackend")](8).host.queryCaches.clear());
   await page.locator("#queries").waitFor({ state: "hidden" });
   await page.locator("#health.good").waitFor();
-});
-
-test("beside a 0.7.0 member, only the statements are reported, and the rest once the level has risen", async () => {
-  const released = join(folderOf(releases[6].commit), "dist", "index.js");
-  const old = await application({ platform: "mixed", node: "old" }, released);
-  const current = await application({ platform: "mixed", node: "new" });
-  for (const one of [old, current])
-    await one.run((cache) => {
-      const isOld = cache.node.nodeId === "old";
-      const counts = { calls: 4, hits: 3 };
-      const statement = { statement: "SELECT", ...counts, hit_rate: 0.75, saved_ms: 1, tables: [] };
-      const statements = [isOld ? statement : { ...statement, misses: { "first call": 1 } }];
-      const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")](isOld ? 7 : 8);
-      host.queryCaches.add({ status: () => ({ attached: counts, statements, warnings: [] }), close() {} });
-    });
-  const { page } = await visit("mixed");
-  const cells = () => page.locator("#statements td").allTextContents();
-  await expect.poll(cells).toEqual(["8", "75 %", "2 ms", "–", "–"]);
-  expect(await page.locator("#answer").count()).toBe(0);
-  expect((await status("mixed")).stdout).toMatch(/^state .*feature level 7/s);
-  await old.run((cache) => cache.close());
-  const finish = ["upgrade", "--finish", "--coordination", server.url, "--platform", "mixed"];
-  await expect.poll(() => ask(finish)).toMatchObject({ code: 0 });
-  await page.locator("#answer", { hasText: "75 % of 4 statements avoided" }).waitFor();
-  expect(await cells()).toEqual(["4", "75 %", "1 ms", "–", "1 × first call"]);
 });

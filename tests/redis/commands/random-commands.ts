@@ -501,11 +501,8 @@ export const randomCommandNames: readonly string[] = [
 ].flatMap(Object.keys);
 
 /** Introduces a typical mistake: a missing, extra or invalid argument. */
-function malformed(right: readonly Argument[], how: number, at: number): Argument[] {
-  const place = right.length === 0 ? 0 : at % right.length;
-  // An argument that shifts into a key's position must not be empty, because older releases reject the empty
-  // key.
-  const args = right.map((arg) => (arg.length === 0 ? "none" : arg));
+function malformed(args: readonly Argument[], how: number, at: number): Argument[] {
+  const place = args.length === 0 ? 0 : at % args.length;
   if (how === 0) return args.slice(0, -1);
   if (how === 1) return [...args, "extra"];
   if (how === 2) return args.map((arg, i) => (i === place ? "junk" : arg));
@@ -629,17 +626,6 @@ const inDatabases: readonly Commands[] = [ofStrings, ...ofTypes].map((commands) 
 );
 export const databasesOfOne: fc.Arbitrary<Step[]> = fc.oneof(...inDatabases.map(sequence));
 export const databasesOfTwo: fc.Arbitrary<Step[]> = fc.oneof(...inDatabases.map(sequenceOfConnections));
-
-/**
- * The previous release supports only strings, reports different idle times, and rounds INCRBYFLOAT
- * differently.
- */
-const ofBothReleases = ofStrings.filter(
-  (args) => !args.slice(0, 2).some((word) => /^(IDLETIME|INCRBYFLOAT)$/i.test(String(word))),
-);
-/** Sequences of the commands that both releases answer identically. */
-export const stringsOfOne: fc.Arbitrary<Step[]> = sequence(ofBothReleases);
-export const stringsOfTwo: fc.Arbitrary<Step[]> = sequenceOfConnections(ofBothReleases);
 
 /** Sequences of commands on keys, each mostly for one type. */
 export const dataSequences: fc.Arbitrary<Step[]> = fc.oneof(

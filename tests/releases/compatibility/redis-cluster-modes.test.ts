@@ -1,4 +1,4 @@
-/** Checks that the `--redis-cluster` values of 0.1.0 still work. */
+/** The `--redis-cluster` values that name a mode instead of an address. */
 import type { Redis } from "ioredis";
 import { expect, test } from "vitest";
 import { checkout, connect, type DevCluster, startDev } from "./dev-cluster.ts";

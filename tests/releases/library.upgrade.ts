@@ -1,0 +1,206 @@
+/** The library in a cluster that it shares with the last release, and on the data folder of an early one. */
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { ThreadsApp } from "../library/lifecycle/threads-app.ts";
+import { Cluster } from "../support/processes/node-process.ts";
+import { startNatsServer } from "../support/servers/nats.ts";
+import { folder } from "../support/servers/test-store.ts";
+import { SharedProcess } from "../support/shared-process.ts";
+import { folderOf, lastRelease } from "./releases.ts";
+
+const entries = 200;
+const keys = Array.from({ length: 16 }, (_, i) => `key:${i}`);
+const list = JSON.stringify(keys);
+const each = (value: unknown) => keys.map(() => value);
+
+/** A member and a client of each release. */
+async function mixedCluster() {
+  const nats = await startNatsServer();
+  const cluster = new Cluster(nats.url, []);
+  onTestFinished(() => cluster.end().then(() => nats.stop()));
+  const start = (role: string, build?: string) =>
+    cluster.add(new SharedProcess({ coordination: nats.url, partitions: 8, role }, undefined, build)).ready();
+  const build = folderOf(lastRelease.commit);
+  const [old, member] = [await start("member", build), await start("member")];
+  const [oldClient, client] = await Promise.all([start("client", build), start("client")]);
+  return { old, member, oldClient, client, all: [old, member, oldClient, client] };
+}
+
+test("concurrent misses in both releases load once", async () => {
+  const { all } = await mixedCluster();
+  const load = `
+    const load = async (key) => key + " load " + await cache.increment("loads of " + key);
+    return Promise.all(${list}.map((key) => cache.getOrSet(key, () => load(key))));`;
+  for (const round of ["misses", "hits"]) {
+    for (const values of await Promise.all(all.map((child) => child.run(load))))
+      expect(values, round).toEqual(keys.map((key) => `${key} load 1`));
+  }
+});
+
+test("invalidations reach the near caches of both releases, and entries taken over from the last one", async () => {
+  const { old, member, client, all } = await mixedCluster();
+  /** More than the tag index lists in each partition. */
+  const rows = Array.from({ length: 400 }, (_, i) => `rows:${i}`);
+  const [every, some] = [rows, rows.slice(0, 20)].map((names) => JSON.stringify(names));
+  const cases = [
+    [`cache.invalidateTag(${some})`, 380],
+    [`cache.invalidateTag(${some}, { mode: "expire" })`, 380],
+    [`cache.deleteMany(${some})`, 380],
+    ['cache.invalidateTag("unused")', 400],
+    ['cache.invalidateTag("all")', 0],
+    ['cache.namespace("rows").clear()', 0],
+    ['cache.namespace("rows").clear({ only: "cached" })', 0],
+    ["cache.clear()", 0],
+  ] as const;
+  const fill = () =>
+    old.run(
+      `await Promise.all(${every}.map((key) => cache.set(key, 1, { tags: [key, "all"], ttl: "1h", stale: "1h" })))`,
+    );
+  const count = (child: SharedProcess) => child.run(`return (await cache.getMany(${every})).size`);
+  for (const caller of [old, member]) {
+    for (const [call, left] of cases) {
+      await fill();
+      for (const child of all) await child.cacheNear(rows);
+      await caller.run(`await ${call}`);
+      expect(await Promise.all(all.map(count)), call).toEqual(all.map(() => left));
+    }
+  }
+  const loadNested = async () => {
+    await member.run(
+      `await Promise.all(${every}.map((key) => cache.getOrSet(key, () => cache.has("inner"))))`,
+    );
+    return count(old);
+  };
+  // A cluster's first nested loads aren't stored until the shared window of the last removal has expired.
+  await expect.poll(loadNested, { interval: 500 }).toBe(rows.length);
+  await fill();
+  await old.run("await cache.close()");
+  await member.run(`await cache.invalidateTag(${every}.slice(1))`);
+  expect(await count(client)).toBe(1);
+});
+
+test("contended updates in both releases all count, and each continues the other's backed cache", async () => {
+  const { old, client, all } = await mixedCluster();
+  const addTen = `
+    await Promise.all([...${list}, ...${list}].map(async (key) => {
+      for (let i = 0; i < 5; i++) await cache.update(key, (n = 0) => n + 1);
+    }));`;
+  await Promise.all(all.map((child) => child.run(addTen)));
+  for (const child of [old, client])
+    expect(await child.run(`return Promise.all(${list}.map((key) => cache.get(key)))`)).toEqual(each(40));
+  const incrementAndSave = `
+    const { backedCache } = await import("ringcache/store");
+    const saved = [];
+    const rows = backedCache(cache, "rows", {
+      load: async () => new Map([["a", 1]]),
+      save: async (changes) => void saved.push(...changes.map(({ value }) => value)),
+    });
+    return rows.increment("a").then(() => rows.flush()).then(() => saved);`;
+  for (const [i, child] of all.entries()) expect(await child.run(incrementAndSave)).toEqual([2 + i]);
+});
+
+test("both releases count in the same rate-limit windows, exactly and with a tolerance", async () => {
+  const { old, member, oldClient, client } = await mixedCluster();
+  /** How many of the calls were allowed, by key. */
+  const allowed = (child: SharedProcess, calls: number, options: object) =>
+    child.run(`
+      return Promise.all(${list}.map(async (key) => {
+        let count = 0;
+        for (let i = 0; i < ${calls}; i++)
+          if ((await cache.rateLimit(key, ${JSON.stringify({ window: "1h", ...options })})).allowed) count++;
+        return count;
+      }));`);
+  expect(await allowed(old, 30, { limit: 50 })).toEqual(each(30));
+  expect(await allowed(member, 30, { limit: 50 })).toEqual(each(20));
+  for (const child of [oldClient, client]) {
+    expect(await allowed(child, 10, { limit: 1_000, tolerance: 0.1 })).toEqual(each(10));
+    await child.run("await cache.close()");
+  }
+  const counts = `return Promise.all(${list}.map((key) => cache.get("rate-limit:3600000:" + key)))`;
+  expect(await old.run(counts)).toEqual(each(80));
+});
+
+test("the stores of express-rate-limit in both releases count, refund and reset together", async () => {
+  const { old, client } = await mixedCluster();
+  const call = (child: SharedProcess, method: string) =>
+    child.run(`
+        const { expressStore } = await import("ringcache/rate-limit");
+        const store = expressStore(cache, { name: "login" });
+        store.init({ windowMs: 3_600_000, limit: 5 });
+        return Promise.all(${list}.map(async (key) => (await store.${method}(key))?.totalHits ?? 0));`);
+  await call(client, "decrement");
+  expect(await call(old, "increment")).toEqual(each(1));
+  expect(await call(client, "increment")).toEqual(each(2));
+  await call(client, "decrement");
+  expect(await call(old, "get")).toEqual(each(1));
+  await call(old, "resetKey");
+  expect(await call(client, "increment")).toEqual(each(1));
+});
+
+/** Executes `code` for each session. It sees `id`, and `call` for the methods of the process's own store. */
+function forAll(child: SharedProcess, code: string): Promise<unknown[]> {
+  return child.run(`
+    globalThis.store ??= new (await import("ringcache/session")).RingcacheSessionStore(cache);
+    const call = (method, ...args) =>
+      new Promise((resolve, reject) => store[method](...args, (error, value) => (error ? reject(error) : resolve(value))));
+    return Promise.all(${list}.map(async (id) => { ${code} }));`);
+}
+
+test("a session's change or logout in either release holds at once in both, even against a request in progress", async () => {
+  const { all } = await mixedCluster();
+  const expectVisits = async (visits: number | null) => {
+    for (const child of [...all, ...all])
+      expect(await forAll(child, 'return (await call("get", id))?.visits')).toEqual(each(visits));
+  };
+  const load = 'globalThis[id] = await call("get", id);';
+  const save = 'globalThis[id].visits++; await call("set", id, globalThis[id]);';
+  for (const first of all.slice(0, 2)) {
+    await forAll(first, 'await call("set", id, { cookie: {}, visits: 0 })');
+    for (const [i, child] of all.entries()) {
+      await forAll(child, load + save);
+      await expectVisits(i + 1);
+    }
+    for (const child of all) await forAll(child, load);
+    await forAll(first, 'await call("destroy", id)');
+    for (const child of all) await forAll(child, save);
+    await expectVisits(null);
+  }
+});
+
+test("the last release keeps all entries when a process that uses the cache in its main thread and in workers is killed", async () => {
+  const store = await folder.start();
+  const options = { coordination: store.url };
+  const old = new SharedProcess(options, [], folderOf(lastRelease.commit));
+  const app = new ThreadsApp(options);
+  onTestFinished(() => Promise.all([old.kill(), app.kill()]).then(() => store.stop()));
+  await (await old.ready()).fill(entries);
+  await app.open(0);
+  await app.open(1, 2, 3);
+  await app.kill();
+  expect(await old.count(entries)).toBe(entries);
+});
+
+test.each(["await cache.close()", "process.exit()"])(
+  "a pool of workers opens the data folder of a createCache of 0.4.0 that ended with %s",
+  async (end) => {
+    const home = mkdtempSync(join(tmpdir(), "ringcache-pool-"));
+    onTestFinished(() => rmSync(home, { recursive: true }));
+    const options = { coordination: join(home, "store"), data: { dir: join(home, "data") } };
+    const program = `import { createCache } from "ringcache";
+      const cache = await createCache(${JSON.stringify(options)});
+      for (let i = 0; i < ${entries}; i++) await cache.set("key:" + i, i);
+      ${end}`;
+    execFileSync(process.execPath, ["--input-type=module", "-e", program], { cwd: folderOf("d10a94fb") });
+    for (const length of [3, 1]) {
+      const workers = Array.from({ length }, () => new SharedProcess(options));
+      const kill = async () => void (await Promise.all(workers.map((worker) => worker.kill())));
+      onTestFinished(kill);
+      await Promise.all(workers.map((worker) => worker.ready()));
+      for (const worker of workers) expect(await worker.count(entries)).toBe(entries);
+      await kill();
+    }
+  },
+);
