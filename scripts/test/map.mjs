@@ -123,7 +123,7 @@ export const suitesByPath = {
     ],
     ...[...simulation, ...folderClusters, compatibility, ...inTests("adapters", "latest", "released")],
     ...inTests("cluster/membership", "clients", "deployments", "replaced-fleet"),
-    ...inTests("releases", "pool", "rate-limits", "shared-cache", "threads"),
+    ...inTests("releases", "pool", "library"),
   ],
   "src/library/thread/": [...packaging, "tests/adapters/next/"],
   "src/process/": ["src/process/", ...applications, ...ownedState],
@@ -146,7 +146,7 @@ export const suitesByPath = {
       compatibility,
     ],
     ...["tests/library/redis-url", "tests/docs/recipes/redis-libraries"],
-    ...inTests("releases", "operations", "pubsub", "scripts"),
+    "tests/releases/redis",
   ],
   "src/reports/": ["src/", releases, ...reports],
   "src/ring/": [

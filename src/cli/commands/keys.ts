@@ -33,7 +33,7 @@ async function fetchPage(context: ClientContext, match: string, cursor: number):
   const query = new URLSearchParams({ match, db: String(context.values.db), cursor: String(cursor) });
   const { status, body } = await exchange(context, "GET", `/keys?${query}`);
   if (!Array.isArray(parseJsonResponse(context, status, body, { accepted: [404] }).body.keys))
-    throw new CommandError("This node has no /keys route: use a node of 0.3.0 or later.", 1);
+    throw new CommandError("This server has no /keys route: check that --url names a ringcache node.", 1);
   // `parseJsonResponse` escapes strings, which would change the keys in JSON output.
   return JSON.parse(body.toString());
 }
