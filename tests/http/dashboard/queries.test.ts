@@ -133,7 +133,7 @@ test("a query cache's panel and warnings come and go with it, and long lists lea
         misses: { "first call": 3, "invalidated by <img>.price": 12 },
       })),
     };
-    const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")](8);
+    const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")](9);
     host.queryCaches.add({ status: () => figures, close() {} });
   });
   await page.locator("#answer").waitFor();
@@ -166,7 +166,7 @@ test("a query cache's panel and warnings come and go with it, and long lists lea
   await expect.poll(() => page.evaluate("document.documentElement.scrollWidth")).toBe(390);
   await watched.screenshot("queries-phone");
 
-  await one.run((cache) => Object(cache)[Symbol.for("ringcache.queryBackend")](8).host.queryCaches.clear());
+  await one.run((cache) => Object(cache)[Symbol.for("ringcache.queryBackend")](9).host.queryCaches.clear());
   await page.locator("#queries").waitFor({ state: "hidden" });
   await page.locator("#health.good").waitFor();
 });
