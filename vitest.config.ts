@@ -55,8 +55,6 @@ const otherEcosystems = [
   "tests/query-cache/attach/other-servers.test.ts",
   "tests/operations/deploy/kubernetes.test.ts",
 ];
-/** Split between the full and the extended tier by `releasesOfTier`. */
-const upgrades = ["tests/releases/{node-kind,rolling}.upgrade.ts"];
 /** The quick tier's files outside `src`. They need nothing but git and Node. Any other file there joins the full tier. */
 const standalone = [
   ...sampled,
@@ -151,7 +149,6 @@ export default defineConfig({
       project("scenarios", ["tests/**/*.{chaos,upgrade}.ts"]),
       project("edges", ["tests/**/*.edges.ts"]),
       project("ecosystems", otherEcosystems),
-      project("earlier-releases", upgrades, { env: { TEST_EARLIER_RELEASES: "1" } }),
     ],
   },
 });

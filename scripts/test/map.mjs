@@ -29,7 +29,7 @@ const persistence = [
   ...inTests("releases", "disks", "fixtures", "pool"),
 ];
 const node = ["src/", ...failover, releases, "tests/cluster/membership/soak"];
-const memory = ["tests/releases/memory", ...inTests("cluster/limits", "memory", "no-evict", "overload")];
+const memory = inTests("cluster/limits", "memory", "no-evict", "overload");
 const security = "tests/security/";
 const tls = inTests("security", "tls/", "credentials/rotation", "credentials/secrets");
 const monitoring = ["tests/operations/monitoring/", "tests/cli/status"];

@@ -37,7 +37,7 @@ export const slowStages = [
 export const fullStages = [{ projects: ["unit", "standalone"], workers: 3 }, ...slowStages];
 
 /** @type {Stage[]} */
-export const extendedStages = [{ projects: ["ecosystems", "earlier-releases"], workers: 1 }];
+export const extendedStages = [{ projects: ["ecosystems"], workers: 1 }];
 
 /** @returns {TestFile[]} All that Vitest finds, with paths relative to the root. */
 export function listTestFiles() {

@@ -9,12 +9,18 @@ import type { NodeConfig } from "../config/config.ts";
 import { oldestPeer, thisRelease } from "../config/release.ts";
 import type { Bucket } from "../coordination/coordination.ts";
 import type { Log } from "../telemetry/log.ts";
+import { logRaisedLevel } from "./coordinator/upgrade.ts";
 import { clockDriftMax } from "./membership/clocks.ts";
 import { markDead } from "./membership/mark-dead.ts";
 import { memberOfRecord } from "./membership/member-record.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
-import { aboutOf, featureLevelOf, includes, type PartitionMap } from "./partition-map/partition-map.ts";
-import { isTooOld, logRaisedLevel } from "./partition-map/upgrade.ts";
+import {
+  aboutOf,
+  featureLevelOf,
+  includes,
+  isTooOld,
+  type PartitionMap,
+} from "./partition-map/partition-map.ts";
 import { readRecords, type StoredRecord } from "./recovery/stored-cluster.ts";
 
 export interface LevelGateOptions {
@@ -46,7 +52,7 @@ export async function fenceOlderNodes({
     (await readRecords(members)).filter(({ record }) => record.dead !== true && isTooOld(record));
   let older = await read();
   const revisions = new Map(older.map(({ key, revision }) => [key, revision]));
-  const leaseMs = Math.max(config.leaseMs, ...older.map(({ record }) => record.leaseMs ?? 0));
+  const leaseMs = older.reduce((ms, { record }) => Math.max(ms, record.leaseMs ?? 0), config.leaseMs);
   for (let silentMs = 0; older.length > 0 && !mapStore.isClosed; silentMs += config.heartbeatMs) {
     if (silentMs >= leaseMs * (1 + clockDriftMax))
       await Promise.all(older.map((seen) => markDead(members, memberOfRecord(seen.record), seen)));

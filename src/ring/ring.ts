@@ -45,6 +45,7 @@ import {
   aboutOf,
   featureLevelOf,
   isStable,
+  isTooOld,
   livingMembers,
   type Member,
   memberOf,
@@ -53,7 +54,6 @@ import {
 } from "./partition-map/partition-map.ts";
 import { releasedMapOf, type Table } from "./partition-map/released-map.ts";
 import { partitionOf, slotOf } from "./partition-map/slots.ts";
-import { isTooOld } from "./partition-map/upgrade.ts";
 import { waitUntil } from "./partition-map/wait.ts";
 import { HandBack } from "./recovery/hand-back.ts";
 import { LocalData } from "./recovery/local-data.ts";

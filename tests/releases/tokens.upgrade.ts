@@ -1,10 +1,9 @@
 /** The fencing tokens and versions of a cluster that 0.8.0 has founded, which has no token base. */
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
-import type { SharedProcess } from "../support/shared-process.ts";
+import { SharedProcess } from "../support/shared-process.ts";
 import { temporaryFolder } from "./compatibility/stored-cluster.ts";
-import { startWorker } from "./compatibility/stored-pool.ts";
-import { folderOf } from "./releases.ts";
+import { folderOf, lastRelease } from "./releases.ts";
 
 test("an upgrade from 0.8.0 keeps the values and the order of tokens and versions, and a new store raises them", async () => {
   const tokens: string[] = [];
@@ -15,9 +14,10 @@ test("an upgrade from 0.8.0 keeps the values and the order of tokens and version
       ),
     );
   };
-  const start = async (home: string, release?: string): Promise<SharedProcess> => {
-    const child = await startWorker(home, release);
-    await takeToken(child);
+  const start = async (coordination: string, folder?: string): Promise<SharedProcess> => {
+    const child = new SharedProcess({ coordination, partitions: 4 }, undefined, folder);
+    onTestFinished(async () => void (await child.kill()));
+    await takeToken(await child.ready());
     return child;
   };
   const entryAt = (child: SharedProcess) => child.run<{ version: string }>('return cache.entry("key:0")');
@@ -25,13 +25,19 @@ test("an upgrade from 0.8.0 keeps the values and the order of tokens and version
   const old = await start(store, folderOf("9beead67"));
   await old.fill(1);
   const entry = await entryAt(old);
+  const between = await start(store, folderOf(lastRelease.commit));
+  await takeToken(old);
   await old.run("await cache.close()");
   const current = await start(store);
   expect(await current.run("return cache.status()")).toMatchObject({ feature_level: thisRelease.level });
   expect(await entryAt(current)).toEqual(entry);
+  await takeToken(between);
+  await between.run("await cache.close()");
+  await takeToken(current);
+  expect(await entryAt(current)).toEqual(entry);
   const write = `return cache.set("key:0", 1, { if: { version: "${entry.version}" } })`;
   expect(await current.run(write)).toMatchObject({ stored: true });
-  expect(tokens).toEqual(Array(2).fill(expect.stringMatching(/^0{8}\d{17}$/)));
+  expect(new Set(tokens.map((token) => token.slice(0, 10)))).toEqual(new Set(["0000000001"]));
 
   await current.kill();
   await start(temporaryFolder());

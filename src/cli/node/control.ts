@@ -4,8 +4,8 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { NodeControl } from "../../http/handlers/control.ts";
 import type { CacheNode } from "../../node/node.ts";
 import { finishUpgradeMethod, forgetMethod, planMethod } from "../../ring/coordinator/coordinator-calls.ts";
+import { requireUpgraded } from "../../ring/coordinator/upgrade.ts";
 import { memberOf } from "../../ring/partition-map/partition-map.ts";
-import { requireUpgraded } from "../../ring/partition-map/upgrade.ts";
 import type { Values } from "../args/options.ts";
 
 type ControlledNode = Pick<CacheNode, "ring" | "evacuate">;

@@ -255,8 +255,12 @@ test("a read that is retried alone after a later write has its first result", as
   const codes: number[] = [];
   spy.mockImplementation((peer, kind, payload, timeoutMs, handler) => {
     const lose = () => {
-      const withoutFrames = vi.spyOn(ring.relay, "reaches").mockReturnValue(false);
-      onTestFinished(() => withoutFrames.mockRestore());
+      // A request that must be relayed travels alone. It then takes the direct link after all.
+      const spies = [
+        vi.spyOn(ring.relay, "reaches").mockReturnValue(false),
+        vi.spyOn(ring.relay, "call").mockImplementation((...args) => ring.peers.call(...args)),
+      ];
+      for (const one of spies) onTestFinished(() => one.mockRestore());
       handler.failed(new RingcacheError("LINK_LOST", "cut", { outcome: "unknown" }));
     };
     if (kind === PeerKind.command) codes.push(decodeRequest(Buffer.from(payload)).request.code);

@@ -15,7 +15,6 @@ import { GatheredChanges } from "../ownership/gathered-changes.ts";
 import { hasDisk, withoutDisk } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
-import { logRaisedLevel, Upgrade, withStartLevel } from "../partition-map/upgrade.ts";
 import { plan } from "../placement/plan.ts";
 import type { MemberAdmission } from "./admission.ts";
 import { GracePeriods, type GracePeriodsOptions } from "./grace-periods.ts";
@@ -23,6 +22,7 @@ import { LeaderElection } from "./leader-election.ts";
 import { purgeDepartedNodes } from "./leavers.ts";
 import { logMap } from "./map-log.ts";
 import { Roster } from "./roster.ts";
+import { logRaisedLevel, Upgrade, withStartLevel } from "./upgrade.ts";
 
 /**
  * Minimum interval after a plan that changed the map, so that nodes which join together are planned together,

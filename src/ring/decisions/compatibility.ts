@@ -4,11 +4,11 @@ import { type NodeKind, oldestPeer } from "../../config/release.ts";
 import {
   aboutOf,
   featureLevelOf,
+  isTooOld,
   livingMembers,
   type Member,
   type PartitionMap,
 } from "../partition-map/partition-map.ts";
-import { isTooOld } from "../partition-map/upgrade.ts";
 
 /**
  * Why the node's release is incompatible with the cluster, as a sentence without a final period; empty if it

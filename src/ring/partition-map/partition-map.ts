@@ -3,7 +3,7 @@
  * under one key of the ring bucket by compare-and-set. All values are immutable, so a change creates a new map.
  */
 
-import { type About, firstReleases, isAboutLike } from "../../config/release.ts";
+import { type About, firstReleases, isAboutLike, oldestPeer } from "../../config/release.ts";
 import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 
 export interface Member extends PeerAddress {
@@ -68,7 +68,7 @@ export interface PartitionMap {
    * cluster id, and in handwritten ones. An unpublished plan or change need not carry it.
    */
   readonly history?: History;
-  /** Limits the features that members may use; see {@link featureLevelOf}. See `upgrade.ts` and `level-gate.ts`. */
+  /** Limits the features that members may use; see {@link featureLevelOf}. See `ring/coordinator/upgrade.ts`. */
   readonly featureLevel?: number;
   /** Settings that override each node's own options: see `node/runtime-config.ts`. */
   readonly overrides?: Overrides;
@@ -145,6 +145,11 @@ export function featureLevelOf({ featureLevel }: PartitionMap): number {
  */
 export function aboutOf({ about }: Pick<Member, "about">): About {
   return isAboutLike(about) ? about : firstReleases;
+}
+
+/** Whether the node's release can't share a live cluster with this one. */
+export function isTooOld(node: Pick<Member, "about">): boolean {
+  return aboutOf(node).level < oldestPeer.level;
 }
 
 export function memberOf(map: PartitionMap, id: string): Member | undefined {

@@ -1,3 +1,4 @@
+/** The query cache in `ringcache status` and the dashboard, for applications that share only PostgreSQL. */
 import type { Browser, Page } from "playwright-core";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import type { QueryCacheStatus } from "../../../src/adapters/postgres.ts";

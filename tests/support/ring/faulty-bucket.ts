@@ -134,7 +134,10 @@ export class FaultyBucket implements Bucket {
   }
 
   async #write(key: string, run: () => Promise<WriteResult>): Promise<WriteResult> {
-    if (this.sparesBases && key.startsWith(quietPrefix) && !this.cutOff) return run();
+    if (this.sparesBases && key.startsWith(quietPrefix)) {
+      if (this.cutOff) throw noAnswer();
+      return run();
+    }
     this.writes++;
     if (this.cutOff || this.#unreportedLosses.length > 0) throw noAnswer();
     switch (this.faults.shift() ?? "none") {

@@ -7,20 +7,21 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { type About, oldestPeer } from "../../config/release.ts";
+import type { About } from "../../config/release.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { isSameProcess } from "../membership/incarnation.ts";
-import type { MapStore } from "./map-store.ts";
-import { aboutOf, featureLevelOf, livingMembers, type Member, type PartitionMap } from "./partition-map.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
+import {
+  aboutOf,
+  featureLevelOf,
+  livingMembers,
+  type Member,
+  type PartitionMap,
+} from "../partition-map/partition-map.ts";
 
 const hourMs = 3_600_000;
 /** After the hour, how often a member rechecks whether it is the coordinator and must raise the level. */
 const recheckMs = 60_000;
-
-/** Whether the node's release can't share a live cluster with this one. */
-export function isTooOld(node: Pick<Member, "about">): boolean {
-  return aboutOf(node).level < oldestPeer.level;
-}
 
 /** The highest level that all these nodes support. */
 function commonLevel(members: readonly Member[]): number {

@@ -5,8 +5,8 @@ import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { releaseMismatchOf } from "../decisions/compatibility.ts";
 import { newIncarnation, nextIncarnation } from "../membership/incarnation.ts";
-import { MapStore } from "./map-store.ts";
-import { emptyMap, featureLevelOf, type Member, type PartitionMap } from "./partition-map.ts";
+import { MapStore } from "../partition-map/map-store.ts";
+import { emptyMap, featureLevelOf, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { Upgrade, withStartLevel } from "./upgrade.ts";
 
 const minuteMs = 60_000;
