@@ -60,7 +60,6 @@ describe("handshake", () => {
     expect(isValidProof(secret, encodeProof(secret, hello, welcome), hello, laterWelcome)).toBe(false);
   });
 
-  // As ringcache 0.1.0 sent them, with nonces of 32 random bytes.
   it("finds the highest version that both speak", () => {
     expect(commonVersion([2, 3], [2, 2])).toBe(2);
     expect(commonVersion([2, 5], [3, 4])).toBe(4);

@@ -1,13 +1,11 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { byPosition } from "../../../tests/support/node/by-position.ts";
 import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { Keyspace } from "../../engine/keyspace/keyspace.ts";
-import { atomicBatchOf, Code, operation } from "../../engine/keyspace/operation.ts";
+import { Code, operation } from "../../engine/keyspace/operation.ts";
 import { execute } from "../../engine/operations/execute.ts";
 import { decodeChunk } from "../../node/backup/chunk.ts";
 import { imagesOf } from "../../node/backup/exported-partition.ts";
-import { Type } from "../../storage/extension.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
@@ -56,47 +54,6 @@ test("an import skips entries that have expired by the image's clock, and overwr
   expect(chunk.bytes.includes("a4")).toBe(true);
 });
 
-test("a large collection imported in parts is reassembled regardless of their order", async () => {
-  const space = new Keyspace(store);
-  space.begin(0, 1, false);
-  const names = Array.from({ length: 9_000 }, (_, i) => Buffer.from(`member ${i}`));
-  const score = Buffer.alloc(8, 0x81);
-  const fill = (code: Code, key: string, values: Buffer[]): unknown =>
-    execute(space, byPosition(code, [Buffer.from(key)], { values }));
-  fill(
-    Code.hashSet,
-    "hash",
-    names.flatMap((name) => [name, name]),
-  );
-  fill(Code.setAdd, "set", names);
-  fill(
-    Code.sortedAdd,
-    "sorted",
-    names.flatMap((name) => [name, score]),
-  );
-  fill(Code.listPush, "list", names);
-  const images = [...imagesOf(store)].reverse();
-  expect(images.length).toBeGreaterThan(6);
-  let stored = 0;
-  for (const image of [...images, images[0]!]) {
-    const { bytes } = await post("/import?now=0", image);
-    stored += (JSON.parse(bytes.toString()) as { stored: number }).stored;
-  }
-  expect(stored).toBe(4);
-  const counts = [
-    ["hash", Type.hash],
-    ["set", Type.set],
-    ["sorted", Type.sortedSet],
-    ["list", Type.list],
-  ].map(([key, flags]) =>
-    operation(Code.countMembers, [Buffer.from(key as string)], { flags: flags as number }),
-  );
-  const results = await new Promise((resolve) => {
-    service.execute(atomicBatchOf(counts), (_, found) => resolve(found));
-  });
-  expect(results).toEqual([9_000, 9_000, 9_000, 9_000]);
-});
-
 test.each([
   ["an invalid image", "/import?now=1", () => Buffer.from("no image of anything")],
   [
@@ -113,6 +70,17 @@ test.each([
     () => {
       store.set(Buffer.alloc(70_000, "k"), Buffer.alloc(0), 0);
       return imageOf(store);
+    },
+  ],
+  [
+    "a part of a collection outside a batch",
+    "/import?now=1",
+    () => {
+      const space = new Keyspace(store);
+      space.begin(0, 1, false);
+      const names = Array.from({ length: 9_000 }, (_, i) => Buffer.from(`member ${i}`));
+      execute(space, operation(Code.setAdd, [Buffer.from("set")], { names }));
+      return [...imagesOf(store)][0]!;
     },
   ],
   ["no `now` parameter", "/import", () => imageOf(store)],

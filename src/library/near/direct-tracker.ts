@@ -16,14 +16,11 @@ export interface TrackerContext {
 }
 
 export class DirectTracker implements NearTracker {
+  readonly isOn = true;
   readonly #context: TrackerContext;
 
   constructor(context: TrackerContext) {
     this.#context = context;
-  }
-
-  get isOn(): boolean {
-    return true;
   }
 
   get peekMs(): number {

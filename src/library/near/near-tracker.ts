@@ -32,7 +32,7 @@ export interface PendingRead {
 }
 
 export interface NearTracker {
-  /** False until all members support this kind of near cache. */
+  /** False while a node in another thread has not shared its validity table. */
   readonly isOn: boolean;
   /** The monotonic time for `peek`. May be a cached reading, if nothing can have been invalidated since. */
   readonly peekMs: number;

@@ -296,7 +296,7 @@ export class RecordBatch {
     this.#add(RecordKind.dedupRecords, noBytes, encoded, 0, 0, 0);
   }
 
-  /** All of the partition's invalidations, encoded. Needs `Feature.invalidation`. */
+  /** All of the partition's invalidations, encoded. */
   invalidations(encoded: Buffer): void {
     this.#add(RecordKind.invalidations, noBytes, encoded, 0, 0, 0);
   }

@@ -3,7 +3,6 @@
 import { Redis } from "ioredis";
 import { systemRuntime as runtime } from "../../../src/base/runtime.ts";
 import { defaultNodeConfig, type NodeConfig } from "../../../src/config/config.ts";
-import { type About, thisRelease } from "../../../src/config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../../../src/coordination/memory.ts";
 import { Cache } from "../../../src/library/cache.ts";
 import { Codec } from "../../../src/library/encoding/codec.ts";
@@ -18,7 +17,6 @@ import { Via } from "../../../src/telemetry/metrics/operations.ts";
 import type { Spans } from "../../../src/telemetry/tracing.ts";
 
 interface ClusterOptions {
-  readonly about?: About;
   readonly spans?: Spans | undefined;
   /** The default is far above what a busy machine needs. */
   readonly scriptTimeoutMs?: number;
@@ -37,12 +35,12 @@ export class MemoryCluster {
   static async start(
     config: Partial<NodeConfig> = {},
     size = 3,
-    { about, spans, scriptTimeoutMs = 120_000 }: ClusterOptions = {},
+    { spans, scriptTimeoutMs = 120_000 }: ClusterOptions = {},
   ): Promise<MemoryCluster> {
     const cluster = new MemoryCluster(config);
     cluster.#spans = spans;
     cluster.#scriptTimeoutMs = scriptTimeoutMs;
-    for (let i = 0; i < size; i++) await cluster.join(about);
+    for (let i = 0; i < size; i++) await cluster.join();
     return cluster;
   }
 
@@ -50,12 +48,11 @@ export class MemoryCluster {
     this.#config = config;
   }
 
-  /** Resolves when the new node has its share of the partitions. `about`: the release that it claims to run. */
-  async join(about: About = thisRelease): Promise<CacheNode> {
+  /** Resolves when the new node has its share of the partitions. */
+  async join(): Promise<CacheNode> {
     const id = `node-${this.nodes.length + 1}`;
     const node = await CacheNode.start({
       config: { ...defaultNodeConfig, node: id, peerHost: id, advertiseHost: id, ...this.#config },
-      about,
       spans: this.#spans,
       coordination: new MemoryCoordination(this.#store),
       transport: this.#transport,
