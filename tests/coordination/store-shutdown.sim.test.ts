@@ -136,8 +136,8 @@ test.each([1_000, 4_500])(
   },
 );
 
-async function foundWithOneDisk() {
-  const fleet = new Fleet();
+async function foundWithOneDisk(seed = 1) {
+  const fleet = new Fleet(seed);
   const apps = [fleet.start("a"), fleet.start("b", { hasDisk: true }), fleet.start("c")];
   await fleet.settled(apps);
   await fleet.write(apps[0]!, "kept");
@@ -154,15 +154,19 @@ test("entries return from the disk of a member that stops after another has give
   expect(await fleet.read(apps[2]!)).toEqual(["kept"]);
 });
 
-test("a leaving node doesn't rely on a member that is stopping with its disk during a store outage", async () => {
-  const { fleet, apps } = await foundWithOneDisk();
-  // The application of b is still shutting down when a could give up.
-  await fleet.sim.settle(apps[1]!.handle!.drain(), 10_000);
-  const { stopped } = await fleet.outage(apps, async () => {
-    const stopping = await stagger(fleet, apps.slice(0, 2), 8_000);
-    await fleet.wait(12_000);
-    return stopping;
-  });
-  await fleet.sim.settle(stopped, 20_000);
-  expect(await fleet.read(apps[2]!)).toEqual(["kept"]);
-});
+// With these seeds, the first plan after the outage may still hand partitions to the stopped member.
+test.for([1, 2, 17, 18, 27])(
+  "a leaving node doesn't rely on a member that is stopping with its disk during a store outage (seed %i)",
+  async (seed) => {
+    const { fleet, apps } = await foundWithOneDisk(seed);
+    // The application of b is still shutting down when a could give up.
+    await fleet.sim.settle(apps[1]!.handle!.drain(), 10_000);
+    const { stopped } = await fleet.outage(apps, async () => {
+      const stopping = await stagger(fleet, apps.slice(0, 2), 8_000);
+      await fleet.wait(12_000);
+      return stopping;
+    });
+    await fleet.sim.settle(stopped, 20_000);
+    expect(await fleet.read(apps[2]!)).toEqual(["kept"]);
+  },
+);

@@ -74,13 +74,16 @@ export function plan(
   const layout = layoutOf(map, states, dispositions);
   promote(map, dispositions, layout, states);
   // During a restart grace period nothing is rebalanced and the absent node isn't replaced, unless some
-  // partition has to move.
+  // partition or replica has to move.
   const away = [...states.dead.values()].filter(
     ({ incarnation }) => options.awaited?.has(incarnation) === true,
   );
   const needsTarget = (target: number, partition: number): boolean =>
     target === noMember && layout.excluded[partition] === 0;
-  const isInGracePeriod = away.length > 0 && !layout.target.some(needsTarget);
+  const isInGracePeriod =
+    away.length > 0 &&
+    !layout.target.some(needsTarget) &&
+    !map.assignments.some((assignment) => delaysDeparture(assignment, states));
   const eligible = withStandbys(
     [...states.living, ...(isInGracePeriod ? away : [])],
     options.replicaCount + 1,
@@ -124,6 +127,13 @@ export function plan(
   const present = states.all.filter((member) => member.dead === "" || named.has(member.id));
   if (!changed && sameMembers(map.members, present)) return undefined;
   return { ...map, epoch, members: present, assignments, writer: "" };
+}
+
+/** Whether a leaving member must remain a replica because the planned replacement is down. */
+function delaysDeparture({ replicas, wanted }: Assignment, states: MemberStates): boolean {
+  const isLeaving = (id: string): boolean =>
+    states.living[states.survivors.get(id) ?? noMember]?.leaving === true && !wanted.includes(id);
+  return replicas.some(isLeaving) && wanted.some((id) => states.dead.has(id));
 }
 
 /** Tells which two of `members` shouldn't replicate to each other. Undefined if any two may. */
