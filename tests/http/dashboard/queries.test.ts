@@ -126,6 +126,7 @@ test("a query cache's panel and warnings come and go with it, and long lists lea
       warnings: many(30, (i) => `the table <b>${i}</b> doesn't exist: `.padEnd(250, "check its schema, ")),
       tables: many(200, (i) => ({
         ...{ table: `<img>\u202e${i}`, hits: 1, writes: 5, net_saved_ms: -7.5, trigger_ms: 10 },
+        ...{ avoided_ms: 2.5, cost_ms: 10 },
         ...(i === 199 && { advice: "add <img> to `except`" }),
       })),
       statements: many(50, (i) => ({

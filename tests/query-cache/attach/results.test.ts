@@ -27,6 +27,9 @@ test("the second call with the same values is a hit, also after a write of the p
 
 test("a process whose every read follows a write stops reading the log, and gets hits again when the writes end", async () => {
   const app = await attach(await empty());
+  // Only misses are timed, and a statement that seems slow from its first run alone is always worth a reading.
+  for (let i = 0; i < 50; i++)
+    for (const sql of ["UPDATE products SET price = price + 1", bySeven]) await app.rows(sql);
   liftBudget().mockRestore();
   const readings = vi.spyOn(ChangeLog.prototype, "readRows");
   onTestFinished(() => readings.mockRestore());

@@ -40,7 +40,10 @@ export const signalsAfterLog: Patches = [
 /** A write resolves without waiting for its signal, which is slow. */
 export const unawaitedSignal: Patches = [
   noBudget,
-  [/await \(isRows \? signalRows\(.*;/, 'setTimeout(() => signals.send(isRows ? "rows" : "catalog"), 300);'],
+  [
+    /await signals\.send\(effect < .*;/,
+    'setTimeout(() => signals.send(effect < Effect.catalog ? "rows" : "catalog"), 300);',
+  ],
 ];
 
 /** Returns the URL of the module, which exists until the test ends. */
