@@ -125,16 +125,18 @@ test("a database restored from pg_dump starts a cache of its own", async () => {
   expect(await production.run("return cache.get('key:0')")).toBe(0);
 });
 
-test("servers on a copy of a 0.4.0 cluster's store refuse to start, although its members would serve them", async () => {
+// A client has no use for the members of 0.4.0, and waits for others.
+test.for([
+  { release: "0.4.0", commit: "d10a94fb", ids: ["node-1", "node-2"] },
+  { release: "0.9.0", commit: "d621e8ac", ids: ["node-1", "node-2", "client"] },
+])("servers on a copy of the store of a $release cluster refuse to start", async ({ commit, ids }) => {
   const { url, copy } = await stores.folder();
   const cluster = processes(url);
-  await settled([await cluster.spawn("node-1", { script: programOf("d10a94fb") }).serving()]);
+  await settled([await cluster.spawn("node-1", { script: programOf(commit) }).serving()]);
   const nats = await copy();
-  for (const staging of [
-    cluster.spawn("node-1", { nats }),
-    cluster.spawn("node-2", { nats }),
-    cluster.spawn("client", { nats, args: ["--role", "client"] }),
-  ]) {
+  const start = (id: string) =>
+    cluster.spawn(id, { nats, args: id === "client" ? ["--role", "client"] : [] });
+  for (const staging of ids.map(start)) {
     expect(await staging.exited).toEqual({ code: 1, signal: null });
     expect(staging.stderr).toMatch(refusal);
   }

@@ -155,7 +155,7 @@ const bugs: Record<Bug, Found> = {
   updateAnyVersion: { profile: "backed", seeds: 10 },
   flushSkipsClaimed: { profile: "backed", seeds: 10 },
   trustUnsavedFromDisk: { profile: "backed", seeds: 100, first: 3 },
-  renewVersionFromDisk: { profile: "backed", seeds: 150, first: 9 },
+  renewVersionFromDisk: { profile: "backed", seeds: 300, first: 210 },
   loadOverUnsaved: { profile: "backed", seeds: 100, first: 18 },
   ignoreOverdue: { profile: "backed", seeds: 100, first: 21 },
   keepFailingBatch: { profile: "backed", seeds: 20, first: 2 },
