@@ -10,10 +10,12 @@ import { fakeRelease, lastRelease, programOf, releases } from "./releases.ts";
 const gapMsMax = 10_000;
 const readyMsMax = 40_000;
 
-const { version, commit } = lastRelease;
+const { version } = lastRelease;
+// A build blocks this process, and with it the clients, so none may happen under load.
+const previousRelease = programOf(lastRelease.commit);
+const tooOldRelease = programOf(releases[7].commit);
 
 test("a rolling upgrade from the last release under load", async () => {
-  const previousRelease = programOf(commit);
   const options = { title: `from ${version}`, suite: "upgrade", gapMsMax, script: previousRelease };
   await onStage(options, async (stage) => {
     const [first, second, third] = stage.endpoints as [Endpoint, Endpoint, Endpoint];
@@ -40,7 +42,7 @@ test("a rolling upgrade from the last release under load", async () => {
 test("a cluster of 0.3.0 goes through the last release under load, without waiting for its level", async () => {
   const script = programOf(releases[2].commit);
   await onStage({ title: "from 0.3.0", suite: "upgrade", gapMsMax, script }, async (stage) => {
-    for (const endpoint of stage.endpoints) await replace(stage, endpoint, programOf(commit));
+    for (const endpoint of stage.endpoints) await replace(stage, endpoint, previousRelease);
     await expectLevel(stage, 3);
     for (const endpoint of stage.endpoints) {
       await replace(stage, endpoint);
@@ -108,7 +110,7 @@ async function refusesOthers(stage: Stage): Promise<void> {
   const { epoch } = await stage.nodes[0]!.status();
   const said = /runs ringcache (\S+?),? .*ringcache (\S+) /;
   const cases = [
-    [programOf(releases[7].commit), "0.8.0"],
+    [tooOldRelease, "0.8.0"],
     [fakeRelease({ release: "9.0.0", protocols: [8, 9], level: 9 }), "9.0.0"],
   ] as const;
   const ends = cases.map(async ([script, release]) => {
