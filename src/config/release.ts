@@ -71,7 +71,12 @@ export interface About {
   readonly outsider?: { readonly sinceMs: number; readonly foundedAtMs?: number } | undefined;
 }
 
-export const thisRelease: About = { release: "0.10.0", protocols: [4, 4], level: 9 };
+export const thisRelease: About = { release: "0.10.0", protocols: [4, 4], level: 10 };
+
+/** Whether a cluster at this feature level has no nodes of 0.9.0, so that what they can't read may be sent and stored. */
+export function hasLevel10(featureLevel: number): boolean {
+  return featureLevel >= 10;
+}
 
 /** The oldest release that can share a live cluster with this one. Its level is the lowest at which a node serves. */
 export const oldestPeer = { release: "0.9.0", level: 9 } as const;

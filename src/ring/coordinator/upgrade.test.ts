@@ -85,7 +85,7 @@ test("only the coordinator raises the feature level, even if it is elected after
 });
 
 test("an operator can skip the hour, but can't raise the level above the oldest member's", async () => {
-  await publish([member("a", after), member("b", thisRelease)], 9);
+  await publish([member("a", after), member("b", { ...thisRelease, level: 9 })], 9);
   expect(await upgrade.finish()).toBe(9);
   await publish([member("a", after), member("b", before)], 9);
   expect(await upgrade.finish()).toBe(10);

@@ -5,7 +5,7 @@ import { dirname, join, relative } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { expect, onTestFinished } from "vitest";
 import { systemRuntime } from "../../../src/base/runtime.ts";
-import { thisRelease } from "../../../src/config/release.ts";
+import { oldestPeer, thisRelease } from "../../../src/config/release.ts";
 import { connectStore } from "../../../src/ring/open-coordination.ts";
 import { baseKeys } from "../../../src/ring/partition-map/map-bases.ts";
 import { readEntries } from "../../../src/ring/recovery/stored-cluster.ts";
@@ -55,7 +55,8 @@ export async function expectClusters(level: number, store: string, data: string)
   }
   for (const nodes of [[diskless], durable]) {
     const raisedFrom = nodes.flatMap((node) => node.events("feature-level").map(({ before }) => before));
-    expect([...new Set(raisedFrom)]).toEqual(level < thisRelease.level ? [level] : []);
+    const steps = [level, oldestPeer.level].filter((from) => from < thisRelease.level);
+    expect(new Set(raisedFrom)).toEqual(new Set(steps));
   }
   expect(ids.flatMap((id) => readdirSync(join(data, id, "attic")))).toEqual([]);
 }
