@@ -89,7 +89,7 @@ test("while the cache can't join its cluster, driver calls fail fast", async () 
 test.each([
   ["equal options", {}, {}],
   ["the same node id", { node: "web-1" }, { node: "web-1" }],
-  ["different options", { maxMemory: "8mb" }, { maxMemory: "16mb" }],
+  ["options that only the first sets", { maxMemory: "8mb" }, {}],
 ])("two mounts with %s work in one process, and one outlives the other", async (_, first, second) => {
   const coordination = new Embedded();
   const storage = createStorage()

@@ -1,7 +1,4 @@
-/**
- * Validation of options passed by an application. A wrong name or type causes one clear error or warning
- * instead of being silently ignored.
- */
+/** Validation of options passed by an application. A wrong name or type causes a clear error, and is never ignored. */
 import { RingcacheError } from "../base/errors.ts";
 import { parseChoice } from "../input/choice.ts";
 
@@ -17,24 +14,18 @@ export function requireOptions(
 ): void {
   if (!isPlainObject(options))
     throw new RingcacheError("OPTION_INVALID", notOptions(options, whose, example));
-  for (const name of Object.keys(options)) {
-    if (!known.includes(name)) throw new RingcacheError("OPTION_INVALID", unknownOption(name, known, whose));
-  }
+  for (const name of Object.keys(options)) requireKnown(name, known, whose);
 }
 
 /**
  * The lenient counterpart of {@link requireOptions}, for the functions under "Lenient arguments" in
- * `docs/reference/library.md`. Returns the `known` options as a plain object, inherited ones and getters included,
- * and warns of unknown names.
+ * `docs/reference/library.md`. Returns the `known` options as a plain object, inherited ones and getters included.
+ * Throws OPTION_INVALID for an unknown name.
  */
 export function pickOptions<T extends object>(options: T, known: readonly string[], whose: string): T {
-  let isClean = isPlainObject(options);
-  for (const name of Object.keys(options)) {
-    if (known.includes(name)) continue;
-    isClean = false;
-    warnOnce(`${whose}.${name}`, () => unknownOption(name, known, whose));
-  }
-  if (isClean) return options;
+  for (const name of Object.keys(options)) requireKnown(name, known, whose);
+  if (isPlainObject(options as unknown)) return options;
+  for (const inherited in options) requireKnown(inherited, known, whose);
   const given = known.filter((name) => name in options);
   return Object.fromEntries(given.map((name) => [name, options[name as keyof T]])) as T;
 }
@@ -48,19 +39,32 @@ export function notOptions(value: unknown, whose: string, example: string): stri
   return `the options of ${whose} must be an object such as ${example}, not ${described(value)}`;
 }
 
-function unknownOption(name: string, known: readonly string[], whose: string): string {
-  const near = nearest(name, known);
-  const advice = near === undefined ? `valid options: ${known.join(", ")}` : `did you mean "${near}"?`;
-  return `${whose} has no option "${name}"; ${advice}`;
+/** For each option, the names that it has in other libraries or had in earlier releases, in lower case. */
+const otherNames: Readonly<Record<string, readonly string[]>> = {
+  ttl: ["ex", "px", "expire", "expires", "expiresin", "maxage"],
+  if: ["nx", "xx"],
+  tags: ["tag"],
+  defaults: ["ttl"],
+  backups: ["replicas"],
+  platform: ["cluster", "clustername"],
+  coordination: ["nats", "url"],
+  maxMemory: ["maxmemorybytes"],
+  advertiseRedisCluster: ["advertiseredis"],
+};
+
+function requireKnown(name: string, known: readonly string[], whose: string): void {
+  if (known.includes(name)) return;
+  const meant =
+    known.find((option) => otherNames[option]?.includes(name.toLowerCase())) ?? nearest(name, known);
+  const advice = meant === undefined ? `valid options: ${known.join(", ")}` : `did you mean "${meant}"?`;
+  throw new RingcacheError("OPTION_INVALID", `${whose} has no option "${name}"; ${advice}`);
 }
 
-/** Option names may come from data, so their number is bounded. */
-const warningsMax = 100;
 const warned = new Set<string>();
 
 /** Emits one process warning per `topic`, whether or not there is a logger. */
 export function warnOnce(topic: string, message: () => string): void {
-  if (warned.has(topic) || warned.size >= warningsMax) return;
+  if (warned.has(topic)) return;
   warned.add(topic);
   process.emitWarning(message(), { type: "RingcacheWarning", code: "RINGCACHE_OPTION" });
 }

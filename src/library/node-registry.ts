@@ -7,7 +7,6 @@ import { RingcacheError } from "../base/errors.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { Embedded, storeOf } from "../ring/member-options.ts";
 import type { Cache } from "./cache.ts";
-import { testDefaults } from "./lifecycle/test-runners.ts";
 import {
   checkedConfigOf,
   checkedNodeOptions,
@@ -64,10 +63,10 @@ function nodeOptionsOf(given: SharedNodeOptions): SharedNodeOptions {
       "OPTION_INVALID",
       "redis must be true or false: it starts a Redis server inside this process, whose URL cache.redisUrl() returns",
     );
-  const set = Object.entries({ ...checkedNodeOptions(given), redis }).filter(
+  const set = Object.entries(checkedNodeOptions(given)).filter(
     ([name, value]) => sharedNodeOptionNames.includes(name) && value !== undefined,
   );
-  const options: SharedNodeOptions = { ...testDefaults(), ...Object.fromEntries(set) };
+  const options: SharedNodeOptions = Object.fromEntries(set);
   if (options.coordination !== undefined && !(options.coordination instanceof Embedded))
     Object.assign(options, { coordination: String(options.coordination) });
   checkedConfigOf(options);

@@ -57,14 +57,10 @@ describe("options", () => {
   });
 
   test("later calls share the node, with their own defaults and serializer, and the last one closes it", async () => {
-    const warnings = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-    onTestFinished(() => warnings.mockRestore());
     const coordination = folder.next();
-    const first = open("reloaded", { coordination });
+    const first = open("reloaded", { coordination, maxMemory: "8mb" });
     const second = open<string>("reloaded", { coordination, serializer: "string", defaults: { ttl: "1h" } });
-    expect(warnings).not.toHaveBeenCalled();
-    const third = open("reloaded", { coordination, maxMemory: "8mb" });
-    expect(warnings.mock.calls[0]![0]).toContain("restart the process to change maxMemory");
+    const third = open("reloaded", { coordination, maxMemory: 2 ** 23, backups: 1, redis: false });
     await second.set("key", "17");
     expect(await first.entry("key")).toMatchObject({ value: 17, expiresAt: expect.any(Number) });
     await Promise.all([first.close(), first.close(), second.close()]);
@@ -74,6 +70,26 @@ describe("options", () => {
       await expect(call).rejects.toMatchObject({ code: "CLOSED" });
     expect(await open("reloaded", { coordination }).get("key")).toBeUndefined();
   });
+
+  test.each([
+    { data: { dir: "./unused" } },
+    { maxMemory: "8mb" },
+    { role: "client" },
+    { redis: true },
+    { log: console },
+  ] as const)(
+    "a later call that adds an option of the node throws, and doesn't keep the node open (%#)",
+    async (added) => {
+      const coordination = folder.next();
+      const first = open("conflict", { coordination });
+      const message = expect.stringContaining(`can't change ${Object.keys(added)}:`);
+      expect(() => open("conflict", { coordination, ...added })).toThrow(
+        expect.objectContaining({ code: "OPTION_INVALID", message }),
+      );
+      await first.close();
+      await expect(first.get("key")).rejects.toMatchObject({ code: "CLOSED" });
+    },
+  );
 
   test("a cache that is closed before its first use never joins", async () => {
     const cache = open("unused");

@@ -1,20 +1,16 @@
 /** The entry point for applications: a cache whose node has its own thread and stops with the process. */
 import { RingcacheError } from "../base/errors.ts";
 import { canHoldOptions, notOptions } from "../config/options.ts";
-import { type Embedded, memberOptionsOf, refuseRemovedOptions } from "../ring/member-options.ts";
+import { type Embedded, memberOptionsOf } from "../ring/member-options.ts";
 import type { Cache } from "./cache.ts";
+import type { CreateCacheOptions } from "./create-cache.ts";
 import type { NamespaceOptions } from "./namespaces.ts";
-import {
-  type NearOptions,
-  type NodeOptions,
-  type SharedNodeOptions,
-  sharedNodeOptionNames,
-} from "./node/node-options.ts";
+import { type NearOptions, type SharedNodeOptions, sharedNodeOptionNames } from "./node/node-options.ts";
 import { openShared } from "./node-registry.ts";
 import { type ValueOptions, valueOptionNames } from "./value-options.ts";
 
 const hooks = ["onOwn", "onRelease"] as const;
-const excluded: readonly string[] = [...hooks, "whenHookFails"];
+const excluded: readonly string[] = [...hooks, "whenHookFails", "join"];
 export const sharedCacheOptionNames: readonly string[] = [
   ...sharedNodeOptionNames,
   ...valueOptionNames,
@@ -50,43 +46,45 @@ export interface SharedCache<V = unknown> extends Cache<V> {
 /**
  * Returns a cache that this process shares with all others of the same `coordination`. Its node joins at the first
  * call, at `bindToProcess`, or when an HTTP server of the process listens, and hands its entries over when the process
- * ends. Further calls for the same cluster use the same node. Throws OPTION_INVALID.
+ * ends. Further calls for the same cluster use the same node, and may omit its options but not change them. Throws
+ * OPTION_INVALID.
  *
  * @example
  * const cache = sharedCache({ coordination: "./.ringcache" });
  * await cache.getOrSet("user:1", async () => "Alice", { ttl: "10m" }); // "Alice"
  */
 export function sharedCache<V = unknown>(options: SharedCacheOptions<V>): SharedCache<V> {
-  checkEssentials(options ?? {});
-  const { cache, node } = openShared(memberOptionsOf(options, sharedCacheOptionNames, "sharedCache"));
+  const { cache, node } = openShared(checkedOptions(options ?? {}));
   node.startWithServer();
   return cache as SharedCache<V>;
 }
 
-function checkEssentials(options: NodeOptions): void {
+function checkedOptions<V>(given: CreateCacheOptions<V>): CreateCacheOptions<V> {
   const refuse = (why: string): never => {
     throw new RingcacheError("OPTION_INVALID", why);
   };
   const example = "{ coordination: process.env.DATABASE_URL }";
   // The message omits the string, which may be a URL with a password.
-  if (typeof options === "string") refuse(`sharedCache takes an object such as ${example}, not a string`);
-  if (!canHoldOptions(options)) refuse(notOptions(options, "sharedCache", example));
-  const { coordination } = options;
-  refuseRemovedOptions(options, "sharedCache");
-  if (!("coordination" in options))
-    refuse(`sharedCache needs coordination: a postgres:// URL, a nats:// URL or a folder, as in ${example}`);
-  if (coordination === undefined || coordination === null || coordination === "") {
+  if (typeof given === "string") refuse(`sharedCache takes an object such as ${example}, not a string`);
+  if (!canHoldOptions(given)) refuse(notOptions(given, "sharedCache", example));
+  const { coordination } = given;
+  if ("coordination" in given && (coordination ?? "") === "") {
     const value = coordination === "" ? "empty" : String(coordination);
     refuse(
       `the coordination of sharedCache is ${value}: its environment variable, such as DATABASE_URL, is probably not set, or the .env file is loaded after this module`,
     );
   }
-  if ("join" in options && options.join !== undefined)
+  if (given.join !== undefined)
     refuse("sharedCache always joins in the background: remove join, and await cache.whenJoined() to wait");
   for (const hook of hooks) {
-    if (options[hook])
+    if (given[hook])
       refuse(
         `sharedCache can't call ${hook}, because its node runs on another thread: use createCache for hooks`,
       );
   }
+  const unset = excluded.filter((name) => name in given && !Reflect.get(given, name));
+  const options = memberOptionsOf(given, [...sharedCacheOptionNames, ...unset], "sharedCache");
+  if (coordination === undefined)
+    refuse(`sharedCache needs coordination: a postgres:// URL, a nats:// URL or a folder, as in ${example}`);
+  return options;
 }

@@ -1,9 +1,9 @@
 /** A node that several caches of one process share. It starts on first use, and leaves when the process ends. */
+import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import type { RingcacheError } from "../base/errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import { machineName } from "../base/machine.ts";
 import { type Runtime, systemRuntime } from "../base/runtime.ts";
-import { warnOnce } from "../config/options.ts";
 import type { CredentialSource } from "../coordination/postgres/credentials.ts";
 import { unreferencedTcpTransport } from "../peers/tcp.ts";
 import { watchFatalSignals } from "../process/fatal-signals.ts";
@@ -13,7 +13,7 @@ import { findSpans, hasTracer } from "../telemetry/tracing.ts";
 import { Cache } from "./cache.ts";
 import { onFirstServer } from "./lifecycle/first-server.ts";
 import { TestFileActivity } from "./lifecycle/test-file-activity.ts";
-import { endWithTestFile, isInTestContext } from "./lifecycle/test-runners.ts";
+import { endWithTestFile, isInTestContext, testDefaults } from "./lifecycle/test-runners.ts";
 import { DirectNode } from "./node/direct-node.ts";
 import { MainThreadNode } from "./node/main-thread-node.ts";
 import {
@@ -61,7 +61,7 @@ export class SharedNode {
   constructor(options: SharedNodeOptions, key: readonly unknown[], provisional?: ProvisionalSetup) {
     this.#provisional = provisional;
     this.#isProvisional = provisional !== undefined && options.role !== "member";
-    this.#options = options;
+    this.#options = { ...testDefaults(), ...options };
     this.#key = key;
     this.#redis = options.redis === true ? newRedisAddress(systemRuntime) : undefined;
     const { onOwn, onRelease } = options;
@@ -107,7 +107,10 @@ export class SharedNode {
 
   /** Whether the application's own cache can use this node. One that the environment has configured must not override its options. */
   suits(options: SharedNodeOptions): boolean {
-    return this.#provisional === undefined || this.#changesOf(options) === "";
+    if (this.#provisional === undefined) return true;
+    const all = { ...testDefaults(), ...options };
+    const names = Object.keys({ ...this.#options, ...all }).filter((name) => name !== "log");
+    return this.#differing(names, all).length === 0;
   }
 
   /** Starts the node in its lasting role. */
@@ -140,7 +143,7 @@ export class SharedNode {
   open<V>(options: SharedNodeOptions | undefined, values: ValueOptions<V>): Cache<V> {
     const scopeOptions = scopeOptionsOf(values);
     if (options !== undefined) {
-      this.#warnOfChanges(options);
+      this.#refuseChanges(options);
       this.#settle();
     }
     let isOpen = true;
@@ -163,22 +166,17 @@ export class SharedNode {
     this.#takeRole?.();
   }
 
-  #changesOf(options: SharedNodeOptions): string {
-    const first = this.#options;
-    // A hot reload creates a new logger. The store is the same, although its address may be spelled differently.
-    const names = Object.keys({ ...first, ...options }).filter(
-      (name) => !["log", "coordination"].includes(name),
-    ) as (keyof SharedNodeOptions)[];
-    return names.filter((name) => !isDeepStrictEqual(first[name], options[name])).join(", ");
+  #differing(names: string[], options: SharedNodeOptions): string[] {
+    const [own, other] = [settingsOf(this.#options), settingsOf(options)];
+    return names.filter((name) => !isDeepStrictEqual(own[name], other[name]));
   }
 
-  #warnOfChanges(options: SharedNodeOptions): void {
-    const changed = this.#changesOf(options);
-    if (changed === "") return;
-    warnOnce(
-      `sharedCache.${changed}`,
-      () =>
-        `this process already has a node in this cluster, which keeps its options: restart the process to change ${changed}`,
+  #refuseChanges(options: SharedNodeOptions): void {
+    const changed = this.#differing(Object.keys(options), options);
+    if (changed.length === 0) return;
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `this process already has a node in this cluster, so this call can't change ${changed.join(", ")}: pass the same options to the first call, and restart the process`,
     );
   }
 
@@ -284,6 +282,24 @@ export class SharedNode {
     this.#host.unsent.sendAll(timeoutMs / 4);
     handle.exit(step, untilMs - systemRuntime.monotonicMs());
   }
+}
+
+/** The options in a form in which an omitted one equals its default, and all spellings of a value are equal. */
+function settingsOf(options: SharedNodeOptions): Record<string, unknown> {
+  const config = checkedConfigOf(options);
+  const { near, data, redis = false, log } = options;
+  return {
+    ...options,
+    ...config,
+    maxMemory: config.maxMemoryBytes,
+    maxBuffers: config.maxBuffersBytes,
+    near: near === undefined ? defaultNear : nearConfigOf(near),
+    data: data && { ...data, dir: resolve(data.dir) },
+    redis,
+    // A hot reload creates a new logger. The registry has already compared the stores.
+    log: log !== undefined,
+    coordination: undefined,
+  };
 }
 
 /** Omits the ID and the data folder, which the main thread's node has. */

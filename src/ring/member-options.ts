@@ -109,19 +109,6 @@ export const memberOptionNames: readonly string[] = [
   "whenHookFails",
 ];
 
-const replacements = {
-  nats: "coordination, which takes a nats:// URL or an Embedded",
-  maxMemoryBytes: "a cache's maxMemory",
-  advertiseRedis: "advertiseRedisCluster",
-};
-
-/** Throws OPTION_INVALID. Unknown options only cause a warning, but ignoring one of these could select another cluster. */
-export function refuseRemovedOptions(options: object, whose: string): void {
-  for (const [name, replacement] of Object.entries(replacements)) {
-    if (name in options) refuse(`the option ${name} of ${whose} was removed: use ${replacement}`);
-  }
-}
-
 /** Normalizes a cache's or ring's options from their lenient forms. Throws OPTION_INVALID. */
 export function memberOptionsOf<T extends MemberOptions>(
   given: T | null,
@@ -131,7 +118,6 @@ export function memberOptionsOf<T extends MemberOptions>(
   if (given !== null && !canHoldOptions(given)) {
     throw new RingcacheError("OPTION_INVALID", notOptions(given, whose, '{ node: "web-1" }'));
   }
-  refuseRemovedOptions(given ?? {}, whose);
   const options: Record<string, unknown> = { ...pickOptions<object>(given ?? {}, known, whose) };
   // A null hook causes no warning.
   for (const hook of ["onOwn", "onRelease"]) options[hook] ??= undefined;

@@ -48,7 +48,6 @@ class OneMinute {
 test.each<[string, unknown, number, RegExp?]>([
   ["a number of seconds", 60, 1, /reads 60 as the ttl/],
   ["a ttl without a unit", { ttl: "60" }, 1, /"60" has no unit/],
-  ["an unknown option", { ttl: 60, tll: 5 }, 1, /no option "tll"; did you mean "ttl"/],
   ["a class instance", new OneMinute(), 1],
   ["inherited options", Object.create({ ttl: 60 }), 1],
   ["null", null, 10],
@@ -75,8 +74,6 @@ test("get, has and delete work as callbacks of map", async () => {
 });
 
 test.each<[object, RegExp?]>([
-  [{ nodes: "a" }, /^createCache has no option "nodes"; did you mean "node"\?$/],
-  [{ colour: "red" }, /^createCache has no option "colour"; valid options: node, /],
   [{ serializer: null }, /serializer of createCache is null/],
   [{ log: { info() {}, warn() {}, error() {} } }, /it has no debug$/],
   [{ onOwn: null, onRelease: null }],
@@ -96,10 +93,9 @@ test("createCache reads a class instance", async () => {
   expect((await open(new Settings())).node.stats().memory_max_bytes).toBe(2 ** 23);
 });
 
-test("joinRing warns of an unknown option", async () => {
-  const ring = await joinRing({ coordination: new Embedded(), ...{ onown: 1 } });
-  await ring.close();
-  expect(warnings()).toEqual(once(/did you mean "onOwn"/));
+test("sharedCache accepts hooks that are null", async () => {
+  await sharedCache({ coordination: new Embedded(), onOwn: null as never }).close();
+  expect(warnings()).toEqual([]);
 });
 
 test.each<[string, (options: never) => unknown]>([
@@ -109,17 +105,33 @@ test.each<[string, (options: never) => unknown]>([
   ["nextCaches", nextCaches],
   ["the unstorage driver", driver],
   ["an adapter that is given a cache", (options: object) => nextCaches({ ...options, cache })],
-])("%s refuses a removed option, and names its replacement", async (_, open) => {
+])("%s refuses an unknown or removed option, and suggests the right one", async (whose, open) => {
   const coordination = new Embedded();
-  for (const [options, message] of [
-    [{ nats: coordination }, /option nats .* use coordination/],
-    [{ coordination, nats: undefined }, /option nats .* use coordination/],
-    [{ coordination, maxMemoryBytes: 0 }, /option maxMemoryBytes .* use .*maxMemory$/],
-    [{ coordination, advertiseRedis: "127.0.0.1:1" }, /option advertiseRedis .* use advertiseRedisCluster/],
+  const ofCache = (name: string): string => (whose === "joinRing" ? "valid options: node, " : `"${name}"?`);
+  for (const [options, advice] of [
+    [{ coordination, platfrom: "staging" }, 'has no option "platfrom"; did you mean "platform"?'],
+    [{ coordination, cluster: "staging" }, '"platform"?'],
+    [{ coordination, replicas: 2 }, '"backups"?'],
+    [{ coordination, dataDir: "./data" }, ofCache("data")],
+    [{ coordination, colour: "red" }, "valid options: node, "],
+    [{ nats: coordination }, '"coordination"?'],
+    [{ coordination, nats: undefined }, '"coordination"?'],
+    [{ coordination, maxMemoryBytes: 0 }, ofCache("maxMemory")],
+    [{ coordination, advertiseRedis: "127.0.0.1:1" }, '"advertiseRedisCluster"?'],
   ] as const) {
     await expect(async () => await open(options as never)).rejects.toMatchObject({
       code: "OPTION_INVALID",
-      message: expect.stringMatching(message),
+      message: expect.stringContaining(advice),
     });
   }
+});
+
+test("an inherited option with an unknown name is refused", async () => {
+  await expect(open(Object.create({ platfrom: "staging" }))).rejects.toThrow('did you mean "platform"?');
+});
+
+test.each([nextCaches, driver])("an adapter refuses an option that it would ignore (%#)", (open) => {
+  expect(() => open({ cache, platform: "staging" })).toThrow("given a cache can't apply platform");
+  expect(() => open({ cache: undefined as never })).toThrow("the cache of an adapter is undefined");
+  expect(() => open({ coordination: new Embedded(), join: "wait" })).toThrow("remove join");
 });
