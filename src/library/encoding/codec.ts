@@ -21,6 +21,7 @@ import {
   serializerOf,
   structuredSerializer,
 } from "./serializers.ts";
+import { parseTyped } from "./typed-json.ts";
 
 export interface CompressOptions {
   /** Size threshold. Smaller values are stored uncompressed. */
@@ -29,8 +30,8 @@ export interface CompressOptions {
 
 export interface CodecOptions<V> {
   /**
-   * `"json"` (the default), `"structured"` (adds Map, Set, Date, BigInt and more), `"string"`, `"bytes"`, or a custom
-   * serializer.
+   * `"json"` (the default, which also preserves dates, bytes, BigInts, maps and sets), `"structured"`, `"string"`,
+   * `"bytes"`, or a custom serializer.
    */
   readonly serializer?: Serializer<V> | SerializerName;
   /** Compresses stored values, transparently to library, HTTP and Redis readers. Default: disabled. */
@@ -112,9 +113,8 @@ export class Codec<V> {
     );
   }
 
-  /** Encodes the value, and compresses it if that is configured and worthwhile. */
-  encodeForStorage(value: V): Encoded | Promise<Encoded> {
-    const encoded = this.encode(value);
+  /** Encodes the value unless that is done, and compresses it if that is configured and worthwhile. */
+  encodeForStorage(value: V, encoded: Encoded = this.encode(value)): Encoded | Promise<Encoded> {
     return this.compress(encoded) ?? encoded;
   }
 
@@ -142,7 +142,7 @@ export class Codec<V> {
     if (typeof retained !== "string")
       return this.decode(spanOf(this.#isCustom ? Buffer.from(retained) : retained), key);
     try {
-      return JSON.parse(retained) as V;
+      return parseTyped(retained) as V;
     } catch (cause) {
       throw decodeError(this.serializer, key, Buffer.from(retained), cause);
     }

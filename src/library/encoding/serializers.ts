@@ -4,6 +4,7 @@ import { DefaultDeserializer, DefaultSerializer } from "node:v8";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { described, requireFunction } from "../../config/options.ts";
 import type { Span } from "../../storage/span.ts";
+import { parseTyped, stringifyTyped } from "./typed-json.ts";
 
 /** Turns values into bytes and back. `decode` gets a view that is valid only during the call. */
 export interface Serializer<V> {
@@ -14,26 +15,28 @@ export interface Serializer<V> {
 /** The first byte of a structured value. It never occurs in UTF-8, which distinguishes structured values from JSON. */
 const structuredMark = 0xc1;
 
-/** Stores any JSON value, but not a top-level `undefined`. Also reads values written by {@link structuredSerializer}. */
+/** See `typed-json.ts`. Also reads values written by {@link structuredSerializer}. */
 export const jsonSerializer: Serializer<unknown> = {
-  encode(value) {
-    let text: string | undefined;
-    let cause: unknown;
-    try {
-      text = JSON.stringify(value);
-    } catch (thrown) {
-      cause = thrown;
-    }
-    if (text !== undefined) return Buffer.from(text);
-    throw new RingcacheError(
-      "FIELD_INVALID",
-      `the value can't be serialized as JSON${cause === undefined ? "" : `: ${jsonFailureReasonOf(cause)}`}`,
-      { cause },
-    );
-  },
+  encode: (value) => jsonBytesOf(value, stringifyTyped),
   decode: (bytes) =>
-    bytes[0] === structuredMark ? decodeStructured(bytes) : JSON.parse(bytes.toString("utf8")),
+    bytes[0] === structuredMark ? decodeStructured(bytes) : parseTyped(bytes.toString("utf8")),
 };
+
+/** For frameworks whose stores are defined to apply `JSON.stringify`. */
+export const plainJsonSerializer: Serializer<unknown> = {
+  encode: (value) => jsonBytesOf(value, JSON.stringify),
+  decode: jsonSerializer.decode,
+};
+
+function jsonBytesOf(value: unknown, stringify: (value: unknown) => string): Buffer {
+  try {
+    return Buffer.from(stringify(value));
+  } catch (cause) {
+    throw new RingcacheError("FIELD_INVALID", `the value can't be serialized as JSON: ${messageOf(cause)}`, {
+      cause,
+    });
+  }
+}
 
 /**
  * Stores values that `structuredClone` supports, including Map, Set, Date, BigInt, RegExp, typed arrays and
@@ -59,13 +62,6 @@ export const structuredSerializer: Serializer<unknown> = {
   },
   decode: jsonSerializer.decode,
 };
-
-function jsonFailureReasonOf(thrown: unknown): string {
-  const message = messageOf(thrown);
-  return /BigInt|circular|cyclic/.test(message)
-    ? 'a BigInt or a circular reference needs serializer: "structured"'
-    : message;
-}
 
 function decodeStructured(bytes: Buffer): unknown {
   // Copy the input: deserialized typed arrays are views of it, and `bytes` is valid only during this call.
@@ -105,7 +101,7 @@ const builtInSerializers = {
 } satisfies Record<SerializerName, unknown>;
 
 export function isBuiltIn(serializer: object): boolean {
-  return Object.values<object>(builtInSerializers).includes(serializer);
+  return serializer === plainJsonSerializer || builtInNameOf(serializer) !== undefined;
 }
 
 /** Undefined for a custom serializer. */
@@ -148,5 +144,5 @@ export function decoderOf<V>(serializer: Serializer<V>): (value: Span) => V {
   return (value) =>
     value.bytes[value.from] === structuredMark
       ? (decodeStructured(value.buffer) as V)
-      : (JSON.parse(value.text) as V);
+      : (parseTyped(value.text) as V);
 }
