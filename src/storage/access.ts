@@ -4,7 +4,7 @@ import { initialFrequencyOf } from "./counter-evictor.ts";
 import { databaseOf } from "./databases.ts";
 import type { Entries } from "./entries.ts";
 import type { Evictor } from "./evictor.ts";
-import { Flag, hasIdleAt, isLarge, staleMsAt, tagsAt } from "./extension.ts";
+import { Flag, hasIdleAt, isLarge, opaqueFlags, staleMsAt, tagsAt } from "./extension.ts";
 import { hashOf } from "./hash.ts";
 import { digitsMax, minus, smallIntegerAt, zero } from "./integer.ts";
 import { type Invalidations, Verdict } from "./invalidations.ts";
@@ -26,6 +26,9 @@ import {
 } from "./record.ts";
 import { type LogQueue, Queue, type Segments } from "./segments.ts";
 import { copyBytes, type Key, Span } from "./span.ts";
+
+/** The longest extension that {@link Access.add} copies. */
+const keptExtensionBytesMax = 32;
 
 export interface StoredEntry {
   /** Starts with the extension, if the flags indicate one. */
@@ -86,7 +89,7 @@ export class Access {
   readonly #entries: Entries;
   readonly #compactor: Compactor;
   readonly #evictor: Evictor;
-  readonly #digits = Buffer.allocUnsafeSlow(digitsMax + 2);
+  readonly #digits = Buffer.allocUnsafeSlow(keptExtensionBytesMax + digitsMax + 2);
   readonly #number = new Span();
 
   constructor(entries: Entries, compactor: Compactor, evictor: Evictor) {
@@ -277,24 +280,29 @@ export class Access {
 
   /**
    * Like `PartitionStore.add`, for integers of up to 15 digits. `delta` must be such an integer, and not -0.
-   * Returns NaN and changes nothing if the value isn't one or the entry has flags.
+   * Returns NaN and changes nothing if the value isn't one, is encoded, or has a long extension or a sliding expiry.
    */
   add(hash: number, key: Span, delta: number, nowMs: number, version: number): number {
     const ref = this.refOf(hash, key);
-    let sum = delta;
-    let expiresAtMs = 0;
-    if (ref !== 0 && !this.isExpired(ref, nowMs)) {
-      const { segments } = this;
-      const bytes = segments.bytesOf(ref);
-      const at = segments.placeOf(ref);
-      const marks = bytes[at]!;
-      if ((marks & (Mark.own | Mark.flags)) !== 0) return Number.NaN;
-      const from = at + headerBytesOf(marks) + keyLengthAt(bytes, at);
-      sum += smallIntegerAt(bytes, from, from + valueLengthAt(bytes, at));
-      if (Number.isNaN(sum)) return sum;
-      expiresAtMs = expiresAtMsAt(bytes, at);
+    if (ref === 0 || this.isExpired(ref, nowMs)) {
+      this.store(hash, ref, key, this.#numberOf(delta), 0, version, 0);
+      return delta;
     }
-    this.store(hash, ref, key, this.#numberOf(sum), expiresAtMs, version, 0);
+    const bytes = this.segments.bytesOf(ref);
+    const at = this.segments.placeOf(ref);
+    const marks = bytes[at]!;
+    const flags = flagsAt(bytes, at);
+    const length = flags & Flag.length;
+    const from = at + headerBytesOf(marks) + keyLengthAt(bytes, at);
+    if ((marks & Mark.own) !== 0 || (flags & opaqueFlags) !== 0 || length > keptExtensionBytesMax)
+      return Number.NaN;
+    if (length !== 0 && hasIdleAt(bytes, from)) return Number.NaN;
+    const sum = delta + smallIntegerAt(bytes, from + length, from + valueLengthAt(bytes, at));
+    if (Number.isNaN(sum)) return sum;
+    const value = this.#numberOf(sum);
+    value.from -= length;
+    copyBytes(bytes, from, from + length, value.bytes as Buffer, value.from);
+    this.store(hash, ref, key, value, expiresAtMsAt(bytes, at), version, flags);
     return sum;
   }
 
@@ -322,7 +330,7 @@ export class Access {
     // Overwriting in place avoids reading the segment's object, which is rarely in the CPU cache.
     if (
       marks === (before & ~Mark.frequency) &&
-      (flags === 0 || this.#evictor.belongsIn(segments.segmentOf(ref).queue, key, flags)) &&
+      (flags === 0 || this.#evictor.belongsIn(segments.segmentOf(ref).queue, key, value, flags)) &&
       recordBytesOf(marks, key.length, value.length) === recordBytesAt(bytes, at)
     ) {
       if (expiresAtMs < expiresAtMsAt(bytes, at)) segments.due(segments.segmentOf(ref), expiresAtMs);
@@ -337,7 +345,7 @@ export class Access {
       return;
     }
     const place = segments.segmentOf(ref).queue as LogQueue;
-    const queue = this.#evictor.queueAfter(place, before & Mark.frequency, key, flags);
+    const queue = this.#evictor.queueAfter(place, before & Mark.frequency, key, value, flags);
     const moved = segments.append(queue, key, value, expiresAtMs, version, flags, frequency);
     index.replace(moved);
     exemptions.subtract(ref, flags);
@@ -353,7 +361,7 @@ export class Access {
 
   #insert(hash: number, key: Span, value: Span, expiresAtMs: number, version: number, flags: number): void {
     const entries = this.#entries;
-    const queue = this.#evictor.queueFor(hash, key, flags);
+    const queue = this.#evictor.queueFor(hash, key, value, flags);
     const frequency = queue === Queue.counters ? initialFrequencyOf(value, flags) : 0;
     const added = this.segments.append(queue, key, value, expiresAtMs, version, flags, frequency);
     this.index.insert(hash, added);

@@ -6,12 +6,12 @@
  */
 import type { Entries } from "./entries.ts";
 import { Mark, recordBytesAt } from "./record.ts";
-import { type LogQueue, Queue, type Segment } from "./segments.ts";
+import { type LogQueue, logQueues, Queue, type Segment } from "./segments.ts";
 
 /** Compaction starts when 1/`deadParts` of all bytes are dead, or sooner under memory pressure. */
 const deadParts = 6;
 const deadPartsIfShort = 16;
-const queues: readonly LogQueue[] = [Queue.small, Queue.main, Queue.kept, Queue.exempt, Queue.counters];
+
 /** The number of segments sampled to choose a victim. */
 const comparedMax = 128;
 
@@ -69,7 +69,7 @@ export class Compactor {
     const parts = memory.isShort ? deadPartsIfShort : deadParts;
     let deadBytes = 0;
     let usedBytes = 0;
-    for (const queue of queues) {
+    for (const queue of logQueues) {
       const list = segments.list(queue);
       deadBytes += list.deadBytes;
       usedBytes += list.usedBytes;

@@ -6,10 +6,10 @@
  */
 import type { EvictionPolicy } from "../config/config.ts";
 import type { Entries } from "./entries.ts";
-import { isCounter, isKept } from "./extension.ts";
+import { isCounter, isKept, isLoadedAt } from "./extension.ts";
 import { Ghost } from "./ghost.ts";
 import { flagsAt, isExpiredAt, Mark, recordBytesAt } from "./record.ts";
-import { type LogQueue, Queue, type Segment } from "./segments.ts";
+import { type LogQueue, logQueues, Queue, type Segment } from "./segments.ts";
 import type { Span } from "./span.ts";
 
 /** The small queue's share of all bytes, as in the paper. */
@@ -25,11 +25,19 @@ const sparedRounds = 4;
 /** The minimum interval between ghost allocations by stores that share a memory, and usually a clock. */
 const ghostEveryMs = 10;
 
-/** The queues that the evictor scans. */
-type Walked = typeof Queue.small | typeof Queue.main;
+/** The queues that the evictor scans: one pair for loaded values, and one for the other entries. */
+const otherQueues = { small: Queue.small, main: Queue.main } as const;
+const loadedQueues = { small: Queue.loadedSmall, main: Queue.loadedMain } as const;
+type Queues = typeof otherQueues | typeof loadedQueues;
+type Walked = Queues[keyof Queues];
 
-function isWalked(queue: Queue): queue is Walked {
-  return queue === Queue.small || queue === Queue.main;
+function queuesOf({ bytes, from }: Span, flags: number): Queues {
+  return isLoadedAt(bytes, from, flags) ? loadedQueues : otherQueues;
+}
+
+/** Loaded values are evicted first, until they are only half of what can be evicted. */
+export function evictsLoaded(loadedBytes: number, evictableBytes: number): boolean {
+  return 2 * loadedBytes > evictableBytes;
 }
 
 /**
@@ -44,10 +52,7 @@ export class Evictor {
   /** Created at the first eviction. */
   #ghost: Ghost | undefined;
   /** By queue, the scan position in its oldest segment. */
-  readonly #hands: readonly [Hand, Hand] = [
-    { segment: undefined, at: 0 },
-    { segment: undefined, at: 0 },
-  ];
+  readonly #hands = logQueues.map((): Hand => ({ segment: undefined, at: 0 }));
   /** The entries visited since the last eviction. */
   #spared = 0;
 
@@ -61,32 +66,33 @@ export class Evictor {
   }
 
   /** The queue for a new entry. */
-  queueFor(hash: number, key: Span, flags: number): LogQueue {
+  queueFor(hash: number, key: Span, value: Span, flags: number): LogQueue {
     const apart = this.#queueApart(key, flags);
     if (apart !== undefined) return apart;
-    if (this.#policy !== "s3-fifo") return Queue.main;
-    return this.#ghost?.take(hash) === true ? Queue.main : Queue.small;
+    const { small, main } = queuesOf(value, flags);
+    return this.#policy !== "s3-fifo" || this.#ghost?.take(hash) === true ? main : small;
   }
 
   /** The queue for an entry that is rewritten as a new record. */
-  queueAfter(queue: LogQueue, frequency: number, key: Span, flags: number): LogQueue {
-    return (
-      this.#queueApart(key, flags) ?? (frequency >= promotedFrom || !isWalked(queue) ? Queue.main : queue)
-    );
+  queueAfter(queue: LogQueue, frequency: number, key: Span, value: Span, flags: number): LogQueue {
+    const { small, main } = queuesOf(value, flags);
+    return this.#queueApart(key, flags) ?? (queue === small && frequency < promotedFrom ? small : main);
   }
 
-  /** Whether an entry with these flags may be in that queue. */
-  belongsIn(queue: Queue, key: Span, flags: number): boolean {
+  /** Whether such an entry may be in that queue. */
+  belongsIn(queue: Queue, key: Span, value: Span, flags: number): boolean {
     const apart = this.#queueApart(key, flags);
-    return apart === undefined ? isWalked(queue) : apart === queue;
+    const { small, main } = queuesOf(value, flags);
+    return apart === undefined ? queue === small || queue === main : apart === queue;
   }
 
   /**
-   * Visits up to `limit` records and returns how many; 0 if there are none or eviction is disabled. Stops at
+   * Visits up to `limit` records, of loaded values or of the others, and returns how many; 0 if there are none or eviction is disabled. Stops at
    * an entry for which `isPinned` returns true, and requeues it without counting it. `isPinned` is
    * independent of `Flag.pinned`.
    */
   step(
+    ofLoaded: boolean,
     limit: number,
     nowMs: number,
     evicted: (key: Buffer, hasExpired: boolean) => void,
@@ -94,12 +100,13 @@ export class Evictor {
     spares?: Spares,
   ): number {
     if (this.#policy === "none") return 0;
+    const queues = ofLoaded ? loadedQueues : otherQueues;
     let visited = 0;
     for (; visited < limit; visited++) {
-      const queue = this.#next();
+      const queue = this.#next(queues);
       const { oldest } = this.#entries.segments.list(queue);
       if (oldest === undefined) break;
-      const hand = this.#hands[queue];
+      const hand = this.#hands[queue]!;
       if (hand.segment !== oldest) {
         hand.segment = oldest;
         hand.at = 0;
@@ -108,8 +115,8 @@ export class Evictor {
       hand.at += recordBytesAt(oldest.bytes, at);
       if ((oldest.bytes[at]! & Mark.dead) !== 0) continue;
       // Requeuing copies the entry, and all others may be pinned too.
-      if (isPinned !== undefined && this.#requeueIf(isPinned, oldest, at)) break;
-      if (!this.#evictOrRequeue(oldest, at, queue, nowMs, evicted, spares)) visited--;
+      if (isPinned !== undefined && this.#requeueIf(isPinned, oldest, at, queues)) break;
+      if (!this.#evictOrRequeue(oldest, at, queues, nowMs, evicted, spares)) visited--;
     }
     return visited;
   }
@@ -125,27 +132,32 @@ export class Evictor {
     return this.#entries.exemptions.covers(key, flags) ? Queue.exempt : undefined;
   }
 
-  #next(): Walked {
+  #next({ small, main }: Queues): Walked {
     const { segments } = this.#entries;
-    const smallBytes = segments.liveBytes(Queue.small);
-    const mainBytes = segments.liveBytes(Queue.main);
-    if (mainBytes === 0) return Queue.small;
-    return smallBytes > 0 && smallBytes >= smallShare * (smallBytes + mainBytes) ? Queue.small : Queue.main;
+    const smallBytes = segments.liveBytes(small);
+    const mainBytes = segments.liveBytes(main);
+    if (mainBytes === 0) return small;
+    return smallBytes > 0 && smallBytes >= smallShare * (smallBytes + mainBytes) ? small : main;
   }
 
-  #requeueIf(isPinned: (key: Buffer) => boolean, { bytes, number }: Segment, at: number): boolean {
+  #requeueIf(
+    isPinned: (key: Buffer) => boolean,
+    { bytes, number }: Segment,
+    at: number,
+    { main }: Queues,
+  ): boolean {
     const { segments } = this.#entries;
     const ref = segments.refAt(number, at);
     if (!isPinned(segments.keyOf(ref))) return false;
-    this.#entries.move(ref, Queue.main, bytes[at]! & Mark.frequency);
+    this.#entries.move(ref, main, bytes[at]! & Mark.frequency);
     return true;
   }
 
   /** Returns false if `spares` has saved the entry. */
   #evictOrRequeue(
-    { bytes, number }: Segment,
+    { bytes, number, queue }: Segment,
     at: number,
-    queue: Walked,
+    { small, main }: Queues,
     nowMs: number,
     evicted: (key: Buffer, hasExpired: boolean) => void,
     spares: Spares | undefined,
@@ -162,18 +174,18 @@ export class Evictor {
     }
     const evictable = index.size - this.#entries.fragments - this.#entries.exemptions.count;
     const maySpare = !hasExpired && this.#spared <= sparedRounds * evictable;
-    if (maySpare && queue === Queue.small && frequency >= promotedFrom) {
-      this.#entries.move(ref, Queue.main, 0);
-    } else if (maySpare && queue === Queue.main && frequency > 0) {
-      this.#entries.move(ref, Queue.main, this.#policy === "lru" ? 0 : frequency - 1);
+    if (maySpare && queue === small && frequency >= promotedFrom) {
+      this.#entries.move(ref, main, 0);
+    } else if (maySpare && queue === main && frequency > 0) {
+      this.#entries.move(ref, main, this.#policy === "lru" ? 0 : frequency - 1);
     } else {
       const hash = this.#entries.hashAt(ref);
       if (maySpare && spares?.(hash, evictable) === true) {
-        this.#entries.move(ref, Queue.main, 0);
+        this.#entries.move(ref, main, 0);
         return false;
       }
       this.#spared = 0;
-      if (queue === Queue.small && !hasExpired)
+      if (queue === small && !hasExpired)
         this.#remember(hash, index.size - this.#entries.exemptions.count, nowMs);
       evicted(segments.keyOf(ref), hasExpired);
       this.#entries.remove(ref, hash);

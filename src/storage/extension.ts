@@ -118,7 +118,7 @@ export function compressionOf(flags: number): number {
   return (flags & Flag.compression) >>> 24;
 }
 
-const Has = { stale: 1, stored: 2, idle: 4, plain: 8, tags: 16, written: 32 } as const;
+const Has = { stale: 1, stored: 2, idle: 4, plain: 8, tags: 16, written: 32, loaded: 64 } as const;
 
 /** All times in milliseconds; 0: none. */
 export interface Extension {
@@ -136,6 +136,8 @@ export interface Extension {
   /** The value's size before compression. */
   readonly plainBytes: number;
   readonly tags: readonly Buffer[];
+  /** The value can be loaded again, so it is evicted before others. It has a bit in the mask, but no field. */
+  readonly isLoaded: boolean;
 }
 
 export const noExtension: Extension = {
@@ -147,6 +149,7 @@ export const noExtension: Extension = {
   writtenSince: 0,
   plainBytes: 0,
   tags: [],
+  isLoaded: false,
 };
 
 export const tagsMax = 64;
@@ -164,7 +167,8 @@ export function encodeExtension(extension: Extension): Buffer {
     (idleMs === 0 ? 0 : Has.idle) |
     (plainBytes === 0 ? 0 : Has.plain) |
     (tags.length === 0 ? 0 : Has.tags) |
-    (writtenSince === 0 ? 0 : Has.written);
+    (writtenSince === 0 ? 0 : Has.written) |
+    (extension.isLoaded ? Has.loaded : 0);
   if (has === 0) return Buffer.alloc(0);
   const tagBytes = tags.reduce((sum, tag) => sum + 1 + tag.length, 1);
   const bytes = Buffer.allocUnsafe(1 + 7 * timeBytes + 4 + tagBytes);
@@ -207,6 +211,7 @@ export function decodeExtension(bytes: Buffer): Extension {
     writtenSince: 0,
     plainBytes: number(Has.plain, 4),
     tags: (has & Has.tags) === 0 ? [] : [...tagsFrom(bytes, at)],
+    isLoaded: (has & Has.loaded) !== 0,
   };
   if ((has & Has.written) === 0) return extension;
   if ((has & Has.tags) !== 0) at += extension.tags.reduce((sum, tag) => sum + 1 + tag.length, 1);
@@ -218,6 +223,11 @@ export function decodeExtension(bytes: Buffer): Extension {
 /** Reads `staleMs` from a non-empty extension without decoding it, because every lookup needs it. */
 export function staleMsAt(bytes: Buffer, at: number): number {
   return (bytes[at]! & Has.stale) === 0 ? 0 : bytes.readUIntBE(at + 1, timeBytes);
+}
+
+/** Reads {@link Extension.isLoaded} of a record whose value starts at `at`. */
+export function isLoadedAt(bytes: Uint8Array, at: number, flags: number): boolean {
+  return (flags & Flag.length) !== 0 && (bytes[at]! & Has.loaded) !== 0;
 }
 
 /** Whether a non-empty extension specifies a sliding expiry. */

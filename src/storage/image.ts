@@ -4,7 +4,7 @@
  */
 import type { StoredEntry } from "./access.ts";
 import type { Entries } from "./entries.ts";
-import { decodeExtension, Flag, isCounter } from "./extension.ts";
+import { decodeExtension, Flag, isCounter, isLoadedAt } from "./extension.ts";
 import { cursorEnd, type KeyIndex } from "./key-index.ts";
 import { blockBytes } from "./memory.ts";
 import {
@@ -22,7 +22,7 @@ import {
   versionAt,
   writeHeader,
 } from "./record.ts";
-import { Queue, type Segments } from "./segments.ts";
+import { type LogQueue, Queue, type Segments } from "./segments.ts";
 import { Span } from "./span.ts";
 
 /** Entries read from the index per call. */
@@ -133,21 +133,26 @@ type SetRecord = (key: Buffer, value: Buffer, expiresAtMs: number, version: numb
 /** See `PartitionStore.apply`. `set` stores one entry. */
 export function applyImage(entries: Entries, image: Buffer, set: SetRecord): void {
   const isWhole = check(entries.segments, image);
-  if (isWhole && !needsOtherQueue(entries, image)) adopt(entries, image);
-  else visitRecords(image, set);
+  const queue = isWhole ? commonQueueOf(entries, image) : undefined;
+  if (queue === undefined) visitRecords(image, set);
+  else adopt(entries, image, queue);
 }
 
-/** An adopted segment joins the main queue, where counters, exempt entries and their fragments don't belong. */
-function needsOtherQueue({ exemptions }: Entries, image: Buffer): boolean {
+/** The main queue that suits all records. Counters, exempt entries and their fragments belong in none. */
+function commonQueueOf({ exemptions }: Entries, image: Buffer): LogQueue | undefined {
   const key = new Span();
+  let common: LogQueue | undefined;
   for (let at = 0; at < image.length; at += recordBytesAt(image, at)) {
     const flags = flagsAt(image, at);
-    if (isCounter(flags)) return true;
-    if (exemptions.keys !== undefined && (flags & Flag.fragment) !== 0) return true;
+    if (isCounter(flags)) return undefined;
+    if (exemptions.keys !== undefined && (flags & Flag.fragment) !== 0) return undefined;
     const from = at + headerBytesOf(image[at]!);
-    if (exemptions.covers(key.of(image, from, from + keyLengthAt(image, at)), flags)) return true;
+    if (exemptions.covers(key.of(image, from, from + keyLengthAt(image, at)), flags)) return undefined;
+    const queue = isLoadedAt(image, key.to, flags) ? Queue.loadedMain : Queue.main;
+    common ??= queue;
+    if (queue !== common) return undefined;
   }
-  return false;
+  return common;
 }
 
 function visitRecords(image: Buffer, visit: SetRecord): void {
@@ -197,9 +202,9 @@ function checkExtension(image: Buffer, at: number): void {
   decodeExtension(image.subarray(from, from + length));
 }
 
-function adopt(entries: Entries, image: Buffer): void {
+function adopt(entries: Entries, image: Buffer, queue: LogQueue): void {
   const { segments } = entries;
-  const segment = segments.adopt(Queue.main, image);
+  const segment = segments.adopt(queue, image);
   for (let at = 0; at < image.length; at += recordBytesAt(image, at)) {
     const expiresAtMs = expiresAtMsAt(image, at);
     if (expiresAtMs !== 0) segments.due(segment, expiresAtMs);

@@ -10,7 +10,7 @@ import { Compactor } from "./compactor.ts";
 import { CounterEvictor } from "./counter-evictor.ts";
 import { type DatabaseSize, isBackedKey } from "./databases.ts";
 import { Entries } from "./entries.ts";
-import { Evictor, type Spares } from "./evictor.ts";
+import { Evictor, evictsLoaded, type Spares } from "./evictor.ts";
 import type { ExemptKeys } from "./exemptions.ts";
 import { compressionOf, decodeExtension, Flag, typeOf } from "./extension.ts";
 import type { HashSeed } from "./hash.ts";
@@ -182,13 +182,19 @@ export class PartitionStore {
   /** About how much of {@link liveBytes} eviction can free; 0 only if {@link evict} finds nothing. */
   get evictableBytes(): number {
     const queuedBytes = this.#queuedBytes;
-    if (queuedBytes === 0 || this.fragments === 0) return queuedBytes;
+    if (queuedBytes === this.loadedBytes || this.fragments === 0) return queuedBytes;
     return Math.max(this.liveBytes - this.exemptBytes - this.counterBytes, queuedBytes);
+  }
+
+  /** The part of {@link evictableBytes} that loaded values take. */
+  get loadedBytes(): number {
+    const { segments } = this.#entries;
+    return segments.liveBytes(Queue.loadedSmall) + segments.liveBytes(Queue.loadedMain);
   }
 
   get #queuedBytes(): number {
     const { segments } = this.#entries;
-    return segments.liveBytes(Queue.small) + segments.liveBytes(Queue.main);
+    return segments.liveBytes(Queue.small) + segments.liveBytes(Queue.main) + this.loadedBytes;
   }
 
   get exemptPatterns(): readonly string[] {
@@ -334,7 +340,7 @@ export class PartitionStore {
   /**
    * Visits up to `limit` of the oldest entries and evicts the least valuable, calling `evicted` with each key
    * (a view, valid during the call). Returns the number visited; 0 if there are none, eviction is disabled,
-   * or `isPinned` returns true for the first.
+   * or `isPinned` returns true for the first. `ofLoaded` selects the loaded values or the other entries.
    */
   evict(
     limit: number,
@@ -342,8 +348,9 @@ export class PartitionStore {
     evicted: (key: Buffer, hasExpired: boolean) => void,
     isPinned?: (key: Buffer) => boolean,
     spares?: Spares,
+    ofLoaded: boolean = evictsLoaded(this.loadedBytes, this.evictableBytes),
   ): number {
-    return this.#evictor.step(limit, nowMs, evicted, isPinned, spares);
+    return this.#evictor.step(ofLoaded, limit, nowMs, evicted, isPinned, spares);
   }
 
   /** Like {@link evict}, but visits one rate-limit counter, even if eviction is disabled. */

@@ -24,13 +24,24 @@ import {
 import { copyBytes, equalBytes, Span, spanOf } from "./span.ts";
 
 /**
- * The queue that a segment belongs to. `kept` holds fragments and pinned entries, `exempt` those of
+ * The queue that a segment belongs to. Loaded values have a small and a main queue of their own. `kept` holds fragments and pinned entries, `exempt` those of
  * `exemptions.ts`, and `counters` those with `Flag.counter`. An `own` segment holds part of one large entry,
  * whose record refers to it.
  */
-export const Queue = { small: 0, main: 1, kept: 2, exempt: 3, counters: 4, own: 5, free: 6 } as const;
+export const Queue = {
+  small: 0,
+  main: 1,
+  loadedSmall: 2,
+  loadedMain: 3,
+  kept: 4,
+  exempt: 5,
+  counters: 6,
+  own: 7,
+  free: 8,
+} as const;
 export type Queue = (typeof Queue)[keyof typeof Queue];
 export type LogQueue = Exclude<Queue, typeof Queue.own | typeof Queue.free>;
+export const logQueues = Object.values(Queue).filter((queue): queue is LogQueue => queue < Queue.own);
 
 /** A record reference is its segment's number and, in the lowest 14 bits, its offset in units of 4 bytes. */
 const placeBits = 14;
@@ -70,13 +81,7 @@ export class Segments {
   readonly #bytes: Buffer[] = [noBytes];
   readonly #offsets: number[] = [0];
   readonly #spare: number[] = [];
-  readonly #lists: readonly [List, List, List, List, List] = [
-    newList(),
-    newList(),
-    newList(),
-    newList(),
-    newList(),
-  ];
+  readonly #lists = logQueues.map(newList) as List[] & Record<LogQueue, List>;
   #allocatedBytes = 0;
   /** No entry expires before this time. */
   dueMs: number = Number.POSITIVE_INFINITY;

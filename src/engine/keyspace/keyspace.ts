@@ -539,8 +539,11 @@ export class Keyspace {
     this.addedBytes += key.length;
     if (!this.#isFollowed) return;
     const entry = this.peek(key)!;
-    const [kind, value] =
-      entry.flags === 0 ? [EffectKind.set, Buffer.from(entry.raw)] : [EffectKind.setFlagged, entry.flagged()];
+    const { flags, raw } = entry;
+    const kind = flags === 0 ? EffectKind.set : EffectKind.setFlagged;
+    const value = Buffer.allocUnsafe((flags === 0 ? 0 : flagsBytes) + raw.length);
+    if (flags !== 0) value.writeUInt32BE(flags >>> 0);
+    value.set(raw, value.length - raw.length);
     this.#recordEffect({ kind, key, value: spanOf(value), expiresAtMs: entry.endsAtMs, by: this.by });
   }
 }

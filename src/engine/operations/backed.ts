@@ -66,6 +66,7 @@ function storeUnsaved(
     writtenAt: space.version,
     plainBytes,
     tags: [unrestorableTagBytes],
+    isLoaded: true,
   };
   space.setFlagged(key, flaggedBytes((flags & givenFlags) | Flag.exempt, extension, value), 0);
   const notice = space.host?.mayLoseEntries?.() === true ? PutNotice.saveNow : PutNotice.none;

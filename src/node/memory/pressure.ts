@@ -15,6 +15,7 @@ import { noBytes } from "../../engine/keyspace/limits.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
+import { evictsLoaded } from "../../storage/evictor.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
@@ -306,7 +307,7 @@ export class MemoryPressure {
       const { store } = choice.owned.data;
       const before = store.liveBytes;
       // Evict one entry at a time, because large entries could overshoot the target.
-      if (choice.owned.evict(1, nowMs) === 0) {
+      if (choice.owned.evict(1, nowMs, choice.ofLoaded) === 0) {
         if (choice.owned.locks.isEmpty) break;
         skipped = [...(skipped ?? []), choice.owned];
         choice = undefined;
@@ -319,27 +320,32 @@ export class MemoryPressure {
     return freedBytes;
   }
 
+  /** Chooses between loaded values and other entries, and then the partition that has the most of them. */
   #choose(incarnation: string | undefined, skipped?: readonly OwnedPartition[]): Choice | undefined {
-    const owned = this.#largest(incarnation, skipped);
-    if (owned === undefined) return undefined;
-    const { evictableBytes } = owned.data.store;
-    return { owned, candidatesLeft: candidatesPerChoice, untilBytes: evictableBytes * (1 - sharePerChoice) };
-  }
-
-  #largest(incarnation: string | undefined, skipped?: readonly OwnedPartition[]): OwnedPartition | undefined {
+    const eligible: OwnedPartition[] = [];
+    let [loadedBytes, evictableBytes] = [0, 0];
+    for (const owned of this.#options.partitions.all()) {
+      if (incarnation !== undefined && !owned.streams.some(({ to }) => to.incarnation === incarnation))
+        continue;
+      loadedBytes += owned.data.store.loadedBytes;
+      evictableBytes += owned.data.store.evictableBytes;
+      if (mayEvict(owned) && skipped?.includes(owned) !== true) eligible.push(owned);
+    }
+    const ofLoaded = evictsLoaded(loadedBytes, evictableBytes);
     let largest: OwnedPartition | undefined;
     let most = 0;
-    for (const owned of this.#options.partitions.all()) {
-      const { evictableBytes } = owned.data.store;
-      if (evictableBytes <= most || !mayEvict(owned) || skipped?.includes(owned) === true) continue;
-      const isThere =
-        incarnation === undefined || owned.streams.some(({ to }) => to.incarnation === incarnation);
-      if (!isThere) continue;
-      largest = owned;
-      most = evictableBytes;
+    for (const owned of eligible) {
+      const sizeBytes = bytesOf(owned, ofLoaded);
+      if (sizeBytes > most) [largest, most] = [owned, sizeBytes];
     }
-    return largest;
+    const untilBytes = most * (1 - sharePerChoice);
+    return largest && { owned: largest, ofLoaded, candidatesLeft: candidatesPerChoice, untilBytes };
   }
+}
+
+/** The size of the partition's loaded values, or of its other evictable entries. */
+function bytesOf({ data: { store } }: OwnedPartition, ofLoaded: boolean): number {
+  return ofLoaded ? store.loadedBytes : store.evictableBytes - store.loadedBytes;
 }
 
 /** Whether any required replica of the partition is full. `fullUntilMs` is keyed by incarnation. */
@@ -353,15 +359,16 @@ function isAnyFull(
   return owned.streams.some(({ required, to }) => required && (fullUntilMs.get(to.incarnation) ?? 0) > nowMs);
 }
 
-/** The partition to evict from, until its evictable entries shrink to `untilBytes` or `candidatesLeft` reaches zero. */
+/** The partition to evict from, until its entries of that kind shrink to `untilBytes` or `candidatesLeft` reaches zero. */
 interface Choice {
   readonly owned: OwnedPartition;
+  readonly ofLoaded: boolean;
   readonly untilBytes: number;
   candidatesLeft: number;
 }
 
-function isExhausted({ owned, candidatesLeft, untilBytes }: Choice): boolean {
-  return candidatesLeft <= 0 || owned.data.store.evictableBytes <= untilBytes || !mayEvict(owned);
+function isExhausted({ owned, ofLoaded, candidatesLeft, untilBytes }: Choice): boolean {
+  return candidatesLeft <= 0 || bytesOf(owned, ofLoaded) <= untilBytes || !mayEvict(owned);
 }
 
 /** The memory that one owner's partitions use on this node. */

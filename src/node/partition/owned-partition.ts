@@ -510,13 +510,14 @@ export class OwnedPartition implements StreamOwner {
   }
 
   /** Evicts through owner-initiated writes: see `PartitionStore.evict`. Returns the number of entries examined. */
-  evict(limit: number, wallMs: number): number {
+  evict(limit: number, wallMs: number, ofLoaded?: boolean): number {
     return this.data.store.evict(
       limit,
       wallMs + this.data.clockOffsetMs,
       (key, hasExpired) => this.#removed(key, hasExpired ? "expiry" : "eviction"),
       this.locks.isEmpty ? undefined : (key) => this.locks.isLocked(slotOf(key)),
       this.remoteReads?.spares,
+      ofLoaded,
     );
   }
 

@@ -46,7 +46,7 @@ export interface Version {
 }
 
 /** Options for storing an entry. All times are in milliseconds, and 0 means none. */
-export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "plainBytes">> {
+export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "plainBytes" | "isLoaded">> {
   /** See `engine/keyspace/expiry.ts`. */
   readonly expiry?: number;
   /** `serializer`, `compression`, `pinned` and `nothing` of {@link Flag}. */
@@ -64,7 +64,7 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
   readonly token?: Token;
   /** What the factory of that load has read. Default: nothing from the cache. */
   readonly basis?: Basis;
-  /** Records when the value was stored, so that readers can tell its age. */
+  /** Records when the value was stored, so that readers can tell its age. The library dates all its values: see `storage/cached-clear.ts`. */
   readonly isDated?: boolean;
   /** The entry is never evicted, and counts against the exempt share. */
   readonly isExempt?: boolean;
@@ -79,7 +79,15 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
 /** Whether the options need {@link put} rather than a plain set. */
 export function hasMetadata(put: Put): boolean {
   const { flags = 0, idleMs = 0, staleMs = 0, tags = [], isExempt = false, isCounter = false } = put;
-  return flags !== 0 || idleMs !== 0 || staleMs !== 0 || tags.length > 0 || isExempt || isCounter;
+  return (
+    flags !== 0 ||
+    idleMs !== 0 ||
+    staleMs !== 0 ||
+    tags.length > 0 ||
+    isExempt ||
+    isCounter ||
+    put.isLoaded === true
+  );
 }
 
 export const PutFlag = {
@@ -98,6 +106,8 @@ export const givenCounter = 1;
 /** {@link Put.basis} takes the next two bits. */
 const basisShift = 1;
 const basisMask = 3;
+/** {@link Put.isLoaded}, which every completion of a load implies. */
+const givenLoaded = 8;
 const conditions = PutFlag.ifAbsent | PutFlag.ifPresent | PutFlag.ifVersion | PutFlag.ifValue;
 
 export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operation {
@@ -110,7 +120,9 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
         : [0, 0];
   const expected = typeof put.if === "object" && "value" in put.if ? put.if.value : undefined;
   const entryFlags =
-    (put.isCounter === true ? flags | givenCounter : flags) + ((put.basis ?? Basis.source) << basisShift);
+    (put.isCounter === true ? flags | givenCounter : flags) +
+    ((put.basis ?? Basis.source) << basisShift) +
+    (put.isLoaded === true || put.token !== undefined ? givenLoaded : 0);
   const code = put.turn === undefined ? Code.put : put.isUnsaved === true ? Code.putUnsaved : Code.putInTurn;
   // Filled by position, because `operation` would look up each name on this hot path.
   const numbers = new Array<number>(layouts[code]!.numbers.length);
@@ -221,7 +233,14 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
       return [0, before === undefined ? 0 : space.born, before?.writtenAt ?? 0];
   }
   const endsAtMs = expiryAt(expiry, space.nowMs);
-  const extension = { ...noExtension, staleMs, idleMs, plainBytes, tags: tags.map(({ buffer }) => buffer) };
+  const extension = {
+    ...noExtension,
+    staleMs,
+    idleMs,
+    plainBytes,
+    tags: tags.map(({ buffer }) => buffer),
+    isLoaded: (given & givenLoaded) !== 0,
+  };
   if (isLarge(given)) return tooLarge;
   if ((given & Flag.collection) !== 0 && !isTimed(given) && idleMs + staleMs + tags.length === 0) {
     return storeCollection(space, key, typeOf(given), value, endsAtMs) ?? [1, space.born, space.version];
