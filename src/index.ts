@@ -14,7 +14,7 @@ export { Cache, type Inferred } from "./library/cache.ts";
 export type { RateLimit, RateLimitOptions } from "./library/counters.ts";
 export { type CreateCacheOptions, createCache } from "./library/create-cache.ts";
 export type { CodecOptions, CompressOptions } from "./library/encoding/codec.ts";
-export type { Results } from "./library/encoding/results.ts";
+export { BatchError, type Results } from "./library/encoding/results.ts";
 export type { Serializer, SerializerName } from "./library/encoding/serializers.ts";
 export type { Entry, Stored } from "./library/entries.ts";
 export type { ClearOptions, InvalidateOptions } from "./library/invalidating.ts";

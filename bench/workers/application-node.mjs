@@ -18,8 +18,7 @@ serve({
   async store(name, entries, value) {
     for (let from = 0; from < entries; from += keysAtOnce) {
       const part = Array.from({ length: keysAtOnce }, (_, i) => [`${name}:${from + i}`, value]);
-      const { errors } = await cache.setMany(part, { tags: [`${name}:${from}`] });
-      for (const error of errors.values()) throw error;
+      await cache.setMany(part, { tags: [`${name}:${from}`] });
     }
   },
   /** Sequentially reads keys written by {@link store} for which this node is neither owner nor replica. */

@@ -1,7 +1,7 @@
 /** The same calls against Keyv's in-memory store and ours. `tests/adapters` repeats this file with Keyv 6. */
 import fc from "fast-check";
 import Keyv5 from "keyv";
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import { requireUpstream } from "../../tests/support/upstream.ts";
 import { createTestCache, type TestCache } from "../testing.ts";
 import { KeyvRingcache } from "./keyv.ts";
@@ -78,13 +78,15 @@ test('with namespaceSeparator ":" every Keyv reads the keys of Keyv 5', async ()
   expect(await new Keyv(store, { namespace: "old" }).get("1")).toBe("value");
 });
 
-test("two Keyv 5 namespaces on one store keep their keys, and get a warning", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  onTestFinished(() => warn.mockRestore());
+test.each([
+  ["first", "second"],
+  [undefined, "second"],
+  ["first", undefined],
+])("a store of the namespace %s refuses a Keyv of %s, and keeps working", async (first, second) => {
   const store = new KeyvRingcache(cache);
-  const first = new Keyv5(store, { namespace: "first" });
-  await first.set("1", "value");
-  const second = new Keyv5(store, { namespace: "second" });
-  expect([await first.get("1"), await second.get("1")]).toEqual(["value", undefined]);
-  expect(warn.mock.calls).toEqual([[expect.stringContaining("one KeyvRingcache per Keyv")]]);
+  const open = (namespace?: string) => new Keyv({ store, ...(namespace && { namespace }) });
+  const keyv = open(first);
+  await keyv.set("1", "value");
+  expect(() => open(second)).toThrow("create one KeyvRingcache for each");
+  expect([await keyv.get("1"), await open(first).get("1")]).toEqual(["value", "value"]);
 });

@@ -10,6 +10,7 @@ import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
 import { requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
+import { settledBatch } from "../library/encoding/results.ts";
 import { type Serializer, structuredSerializer } from "../library/encoding/serializers.ts";
 import { exactly } from "../library/options/entry-options.ts";
 
@@ -69,8 +70,7 @@ export class KeyvRingcache {
   readonly opts = { dialect: "redis", url: "" } as const;
   readonly #cache: Cache<Stored>;
   readonly #separator: string;
-  /** The prefixes of Keyv instances that were given this store before the current one. */
-  readonly #earlierPrefixes: string[] = [];
+  #subscribers = 0;
   #namespace: string | undefined;
   #isKeyv6 = false;
 
@@ -98,10 +98,12 @@ export class KeyvRingcache {
     return this.#namespace;
   }
 
+  /** Throws OPTION_INVALID if another Keyv has this store, because it would then read and clear that one's entries. */
   set namespace(namespace: string | undefined) {
-    if (namespace !== this.#namespace && this.#earlierPrefixes[0] === `${this.#namespace}:`) {
-      process.emitWarning(
-        `ringcache/keyv: the namespaces "${this.#namespace}" and "${namespace}" share a store and are not isolated. Create one KeyvRingcache per Keyv.`,
+    if (this.#subscribers > 1 && namespace !== this.#namespace) {
+      throw new RingcacheError(
+        "OPTION_INVALID",
+        "Keyv instances with different namespaces can't share a store: create one KeyvRingcache for each, from the same cache",
       );
     }
     this.#namespace = namespace;
@@ -109,8 +111,7 @@ export class KeyvRingcache {
 
   /** Each Keyv subscribes before it sets its namespace. No event is emitted: errors reject the call. */
   on(): this {
-    const prefix = `${this.#namespace}:`;
-    if (this.#namespace && !this.#earlierPrefixes.includes(prefix)) this.#earlierPrefixes.push(prefix);
+    this.#subscribers++;
     return this;
   }
 
@@ -128,7 +129,7 @@ export class KeyvRingcache {
 
   async getMany(keys: string[]): Promise<(string | undefined)[]> {
     const stored = keys.map((key) => this.#storedKey(key));
-    const found = await this.#cache.getMany(stored);
+    const found = await settledBatch(this.#cache.getMany(stored));
     for (const error of found.errors.values()) throw error;
     return stored.map((key) => unwrap(found.get(key)));
   }
@@ -183,9 +184,7 @@ export class KeyvRingcache {
     const key = String(given);
     const namespace = this.#namespace;
     if (!namespace) return key;
-    const isPrefixed =
-      !this.#isKeyv6 &&
-      (key.startsWith(`${namespace}:`) || this.#earlierPrefixes.some((prefix) => key.startsWith(prefix)));
+    const isPrefixed = !this.#isKeyv6 && key.startsWith(`${namespace}:`);
     return isPrefixed ? key : this.#addedPrefix(namespace) + key;
   }
 

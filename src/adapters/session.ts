@@ -143,7 +143,7 @@ export class RingcacheSessionStore extends EventEmitter {
   }
 
   clear(callback?: Callback): void {
-    settle(this.#sessions.entries.clear(), callback);
+    settle(this.#sessions.entries.clear({ all: true }), callback);
   }
 
   /** Called by express-session. */

@@ -11,6 +11,8 @@ import { Writable } from "node:stream";
 import { RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import type { Cache } from "../library/cache.ts";
+import { settledBatch } from "../library/encoding/results.ts";
+import { adapterOptions } from "../library/namespaces.ts";
 import { type EntryOptions, exactly } from "../library/options/entry-options.ts";
 import { FailedInvalidations } from "./shared/failed-invalidations.ts";
 import { PendingWrites, withTimeout } from "./shared/pending-writes.ts";
@@ -94,6 +96,7 @@ export class UndiciRingcache {
     this.#cache = (cache as Cache).namespace<UrlEntry>("undici", {
       serializer: "structured",
       failFast: true,
+      ...adapterOptions({ isLoaded: true }),
     });
   }
 
@@ -149,7 +152,7 @@ export class UndiciRingcache {
   }
 
   async #remove(keys: ReadonlySet<string>): Promise<void> {
-    const { errors } = await this.#cache.deleteMany(keys);
+    const { errors } = await settledBatch(this.#cache.deleteMany(keys));
     for (const error of errors.values()) if (!isInvalidKey(error)) throw error;
   }
 

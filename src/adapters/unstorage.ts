@@ -9,7 +9,8 @@
 import { isAnyArrayBuffer } from "node:util/types";
 import { RingcacheError } from "../base/errors.ts";
 import type { Cache } from "../library/cache.ts";
-import { jsonSerializer } from "../library/encoding/serializers.ts";
+import { settledBatch } from "../library/encoding/results.ts";
+import { plainJsonSerializer } from "../library/encoding/serializers.ts";
 import { exactly } from "../library/options/entry-options.ts";
 import { type AdapterOptions, LazyCache } from "./shared/lazy-cache.ts";
 
@@ -67,7 +68,7 @@ export default function ringcacheDriver(options: RingcacheDriverOptions = {}): R
     hasItem: (key) => withCache((cache) => cache.has(key)),
     getItem: async (key) => textOf(await withCache((cache) => cache.get(key))),
     getItems: async (items) => {
-      const found = await withCache((cache) => cache.getMany(items.map(({ key }) => key)));
+      const found = await withCache((cache) => settledBatch(cache.getMany(items.map(({ key }) => key))));
       for (const error of found.errors.values()) throwJoinFailure(error);
       return items.map(({ key }) => ({ key, value: textOf(found.get(key)) }));
     },
@@ -107,7 +108,7 @@ function joinKeys(parts: readonly (string | undefined)[]): string {
 function bytesOf(value: unknown): Uint8Array {
   if (typeof value === "string") return Buffer.from(value);
   if (ArrayBuffer.isView(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
-  return isAnyArrayBuffer(value) ? Buffer.from(value) : jsonSerializer.encode(value);
+  return isAnyArrayBuffer(value) ? Buffer.from(value) : plainJsonSerializer.encode(value);
 }
 
 function textOf(value: Uint8Array | undefined): string | null {

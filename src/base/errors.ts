@@ -10,14 +10,20 @@ export const errorTable = {
   KEY_MISSING: { status: 400, meaning: "The key is missing or empty." },
   KEY_INVALID: {
     status: 400,
-    meaning: "The key contains an unpaired surrogate, or begins with a reserved binary prefix.",
+    meaning:
+      "The key contains an unpaired surrogate, begins with a reserved prefix, or is that of a lock or session.",
   },
   KEY_TOO_LONG: { status: 400, meaning: "The key is longer than 64 KiB of UTF-8." },
   BODY_NOT_JSON: { status: 400, meaning: "The request body isn't a JSON object." },
   FIELD_INVALID: { status: 400, meaning: "A field is missing or of the wrong type." },
   VALUE_UNDECODABLE: {
     status: 409,
-    meaning: "The library's serializer cannot decode the stored value, such as plain text read as JSON.",
+    meaning: "The stored value can't be decoded, such as plain text read as JSON, or bytes read as text.",
+  },
+  BATCH_FAILED: {
+    status: 400,
+    meaning:
+      "A call with many keys failed for some. `results` has the others, and `results.errors` the reasons.",
   },
   WRONG_TYPE: {
     status: 409,

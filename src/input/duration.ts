@@ -37,3 +37,6 @@ export function parseSeconds(text: string): number {
   const isNumber = /^-?(\d+|\d*\.\d+)(e[+-]?\d+)?$/i.test(text.trim());
   return isNumber ? Number(text) : parseDurationMs(text) / 1_000;
 }
+
+/** A number of seconds from here on, 31 years, is a timestamp rather than a duration. */
+export const timestampFrom = 1e9;

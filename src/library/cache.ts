@@ -255,8 +255,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Like `getOrSet`, but calls `factory` with the missing keys in batches of up to 256. Failed keys are listed in
-   * `errors`; the others are still returned. `timeout` applies per key, and `signal` aborts the whole call.
+   * Like `getOrSet`, but calls `factory` with the missing keys in batches of up to 256. Throws BATCH_FAILED if
+   * a key fails and has no stale value. `timeout` applies per key, and `signal` aborts the whole call.
    *
    * @example
    * const names = await cache.getOrSetMany(["1", "2"], ({ keys }) => keys.map((id) => [id, "user " + id]));
@@ -296,13 +296,13 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Removes all entries of the cache or namespace, with the same guarantees as `invalidateTag`. That includes sessions,
-   * rate-limit counters and locks, so on the cache itself it logs everyone out. `{ only: "cached" }` keeps those.
-   * Throws OPTION_INVALID if the namespace's full name exceeds 254 bytes.
+   * Removes the cached values of the cache or namespace, with the same guarantees as `invalidateTag`. It keeps sessions,
+   * locks, rate-limit counters and Redis clients' keys, unless you pass `all`. Throws OPTION_INVALID if the namespace's
+   * full name exceeds 254 bytes.
    *
    * @example
    * await cache.set("a", 1);
-   * await cache.clear({ only: "cached" });
+   * await cache.clear();
    * await cache.get("a"); // undefined
    */
   clear(options?: ClearOptions): Promise<void> {
@@ -330,8 +330,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   set(key: string, value: V, options: SetOptions & { readonly if: Condition }): Promise<Stored>;
   set(key: string, value: V, options?: SetOptions): Promise<void>;
-  async set(key: string, value: V, given?: SetOptions): Promise<unknown> {
-    const options = setOptionsOf(given, "set");
+  async set(key: string, value: V, given?: SetOptions, extra?: unknown): Promise<unknown> {
+    const options = setOptionsOf(given, "set", extra);
     const scope = this.#scope;
     const encoded = scope.codec.encode(value);
     const put = scope.put(options, "set");
@@ -358,7 +358,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Calls `next` with the current value (undefined on a miss), then stores and returns its result. If `next` returns
-   * undefined, nothing is changed. Expiry and tags are kept unless `options` overrides them. Concurrent updates take
+   * undefined, nothing is stored, and the call throws FIELD_INVALID if it has modified its argument. Expiry and tags are kept unless `options` overrides them. Concurrent updates take
    * turns, and `next` may run more than once. Throws VERSION_CHANGED after 50 attempts, if `next` is slow or other
    * writes keep changing the entry.
    *
@@ -387,8 +387,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Counts a call against a fixed window, in one round trip, or with `tolerance` mostly in none. Each `name` and
-   * window length has its own counter. Counters have their own share of memory, an eighth of `maxMemory`, within
+   * Counts a call against a fixed window, in one round trip, or with `tolerance` mostly in none. Each window
+   * length and `name`, or `limit` without a name, has its own counter. Counters have their own share of memory, an eighth of `maxMemory`, within
    * which nothing evicts them. Throws OPTION_INVALID.
    *
    * @example
@@ -464,7 +464,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Reads several keys with one message per owner. Missing keys are omitted, and failed keys are listed in `errors`.
+   * Reads several keys with one message per owner. Missing keys are omitted. Throws BATCH_FAILED if a key fails.
    *
    * @example
    * await cache.set("a", 1);
@@ -477,17 +477,18 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Stores each entry independently. Failed keys are listed in `errors`.
+   * Stores each entry independently. Throws BATCH_FAILED if one fails; the others are still stored.
    *
    * @example
-   * (await cache.setMany([["a", 1], ["b", 2]], { ttl: "10m" })).errors.size; // 0
+   * await cache.setMany([["a", 1], ["b", 2]], { ttl: "10m" });
+   * await cache.get("b"); // 2
    */
   setMany(entries: Iterable<readonly [string, V]>, options?: SetOptions): Promise<Results<true>> {
     return this.#keptAlive(setMany(this.#scope, entries, options));
   }
 
   /**
-   * Deletes several keys and returns whether each existed. Failed keys are listed in `errors`.
+   * Deletes several keys and returns whether each existed. Throws BATCH_FAILED if one fails; the others are still deleted.
    *
    * @example
    * await cache.set("a", 1);
@@ -498,7 +499,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Yields every key except locks once, in no particular order. Keys added or removed during iteration may or may not
+   * Yields every key once, except those of locks and of this process's session stores, in no particular order. Keys added or removed during iteration may or may not
    * appear.
    *
    * @example

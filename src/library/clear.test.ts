@@ -3,23 +3,27 @@ import { entryPoints } from "../../tests/support/entry-points.ts";
 import { MemoryCluster } from "../../tests/support/redis/memory-cluster.ts";
 import type { Cache } from "../index.ts";
 
-const only = "cached";
 const limit = { limit: 1, window: "1h" } as const;
 const cached = ["page", "total"];
-const kept = ["session:1", "a.flag", "rate-limit:3600000:ip", "lock:job"];
+const kept = ["carts:1", "a.flag", "rate-limit:3600000;1:ip", "lock"];
 
 async function fill(cache: Cache): Promise<void> {
   await cache.set("page", 1, { ttl: "1h", stale: "1h" });
   await cache.increment("total", 1, { ttl: "1h" });
-  await cache.namespace("session", { evict: false }).set("1", 1);
+  await cache.namespace("carts", { evict: false }).set("1", 1);
   await cache.set("a.flag", 1);
   await cache.rateLimit("ip", limit);
   await cache.lock("job", { ttl: "1h" });
 }
 
+async function isLocked(cache: Cache): Promise<boolean> {
+  await using lock = await cache.lock("job", { ttl: "1h" });
+  return lock === undefined;
+}
+
 async function present(cache: Cache): Promise<string[]> {
   const keys = [...cached, ...kept];
-  const found = await Promise.all(keys.map((key) => cache.has(key)));
+  const found = await Promise.all(keys.map((key) => (key === "lock" ? isLocked(cache) : cache.has(key))));
   return keys.filter((_, i) => found[i]);
 }
 
@@ -31,22 +35,22 @@ describe.each(entryPoints)("$name", ({ cluster }) => {
     const options = { partitions: 4, noEvict: ["*.flag"], near: { maxMemory: 1024 ** 2 } };
     [cache, other] = [await open(options), await open(options)];
   });
-  beforeEach(() => cache.clear());
+  beforeEach(() => cache.clear({ all: true }));
 
-  test("clear removes sessions, counters and locks, unless it is limited to cached values", async () => {
+  test("clear keeps exempt entries, limits and locks, unless it is asked for all", async () => {
     await fill(cache);
-    await cache.clear({ only });
+    await cache.clear();
     expect(await present(other)).toEqual(kept);
     await cache.set("page", 2);
     expect(await other.get("page")).toBe(2);
-    await cache.clear();
+    await cache.clear({ all: true });
     expect(await present(other)).toEqual([]);
   });
 
   test("clearing a namespace's cached values leaves other namespaces alone", async () => {
     const spaces = [cache.namespace("é"), cache.namespace("éa"), cache];
     await Promise.all(spaces.map(fill));
-    await spaces[0]!.clear({ only });
+    await spaces[0]!.clear();
     expect(await Promise.all(spaces.map(present))).toEqual([
       kept,
       [...cached, ...kept],
@@ -54,16 +58,42 @@ describe.each(entryPoints)("$name", ({ cluster }) => {
     ]);
   });
 
+  test("a namespace with `evict: false` clears its own entries, but not its limits and locks", async () => {
+    const exempt = cache.namespace("exempt", { evict: false });
+    await Promise.all([fill(exempt), fill(cache)]);
+    await exempt.clear({ only: "cached" });
+    expect(await present(exempt)).toEqual([...cached, ...kept]);
+    await exempt.clear();
+    expect([await present(exempt), await present(cache)]).toEqual([kept.slice(2), [...cached, ...kept]]);
+  });
+
+  test("every kind of write makes a value that clear removes", async () => {
+    await cache.setMany([["setMany", 1]]);
+    await cache.set("conditional", 1, { if: "absent" });
+    await cache.compareAndSet("compareAndSet", undefined, 1);
+    await cache.update("update", () => 1);
+    await cache.getOrSet("getOrSet", () => 1);
+    await cache.getOrSet("negative", () => undefined, { negativeTtl: "1h" });
+    await cache.namespace("packed", { compress: { aboveBytes: 0 } }).set("1", "x".repeat(100));
+    await cache.touch("setMany", "1h");
+    await Promise.all([cache.increment("setMany"), cache.increment("increment")]);
+    await cache.clear();
+    expect([await other.keys().next(), await other.getOrSet("negative", () => 1)]).toEqual([
+      { done: true, value: undefined },
+      1,
+    ]);
+  });
+
   test("clearing cached values empties near caches", async () => {
     await cache.set("page", 1);
     await expect.poll(() => other.get("page").then(() => other.peek("page"))).toBe(1);
-    await cache.clear({ only });
+    await cache.clear();
     expect([other.peek("page"), await other.get("page")]).toEqual([undefined, undefined]);
   });
 
   test("a value isn't stored if cached values were cleared during its load", async () => {
     for (const cleared of [cache, cache.namespace("pages")]) {
-      expect(await other.getOrSet("pages:1", () => cleared.clear({ only }).then(() => 1))).toBe(1);
+      expect(await other.getOrSet("pages:1", () => cleared.clear().then(() => 1))).toBe(1);
       expect(await other.has("pages:1")).toBe(false);
     }
   });
@@ -72,33 +102,37 @@ describe.each(entryPoints)("$name", ({ cluster }) => {
     await fill(cache);
     const changes = other.watch();
     await changes.next();
-    await cache.clear({ only });
+    await cache.clear();
     expect((await changes.next()).value).toEqual({ type: "gap" });
     await changes.return?.();
   });
 
-  test.each([{ only: "cache" }, { only: null }, { cached: true }, "cached"])(
-    "clear refuses %o",
-    (options) => {
-      expect(() => cache.clear(options as never)).toThrow(
-        expect.objectContaining({ code: "OPTION_INVALID" }),
-      );
-    },
-  );
+  test.each([
+    { only: "cache" },
+    { only: null },
+    { cached: true },
+    "cached",
+    { all: "yes" },
+    { all: true, only: "cached" },
+  ])("clear refuses %o", (options) => {
+    expect(() => cache.clear(options as never)).toThrow(expect.objectContaining({ code: "OPTION_INVALID" }));
+  });
 });
 
-test("clearing cached values frees large collections, but keeps exempt ones and other databases", async () => {
-  const cluster = await MemoryCluster.start({ partitions: 1, noEvict: ["queue"] }, 1);
+test("clear keeps the keys of Redis clients, but a namespace's clear frees them unless they are exempt", async () => {
+  const cluster = await MemoryCluster.start({ partitions: 1, noEvict: ["a:queue"] }, 1);
   onTestFinished(() => cluster.close());
   const redis = cluster.client();
   const members = Array.from({ length: 2_000 }, (_, i) => `${i}`.padEnd(100));
-  for (const key of ["queue", "list"]) await redis.rpush(key, ...members);
-  await redis.pipeline().select(1).set("key", 1).select(0).exec();
+  for (const key of ["a:queue", "a:list"]) await redis.rpush(key, ...members);
+  await redis.pipeline().select(1).set("key", 1).select(0).set("string", 1).exec();
   const usedBytes = (): number => cluster.nodes[0]!.stats().memory_bytes;
   const before = usedBytes();
-  await cluster.cache().clear({ only });
+  await cluster.cache().clear();
+  expect(await redis.exists("a:list", "string")).toBe(2);
+  await cluster.cache().namespace("a").clear();
   await expect.poll(usedBytes).toBeLessThan(0.8 * before);
-  expect([await redis.exists("list"), await redis.lrange("queue", 0, -1)]).toEqual([0, members]);
+  expect([await redis.exists("a:list"), await redis.lrange("a:queue", 0, -1)]).toEqual([0, members]);
   await redis.select(1);
   expect(await redis.get("key")).toBe("1");
 });

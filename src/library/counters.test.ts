@@ -36,7 +36,7 @@ test("rateLimit allows `limit` calls per window, and reports the remaining calls
   const take = () => cache.rateLimit("alice", { limit: 2, window: "10s" });
   await cache.set("alice", "a value of the same name");
   const first = await take();
-  const resetAt = (await cache.entry("rate-limit:10000:alice"))!.expiresAt!;
+  const resetAt = (await cache.entry("rate-limit:10000;2:alice"))!.expiresAt!;
   cache.advance("9s");
   await cache.invalidateTag("all");
   expect([first, await take(), await take()]).toEqual([

@@ -1,12 +1,12 @@
 /** Atomic counters, which are updated on the key's owner: `increment` and `rateLimit`. */
 import { RingcacheError } from "../base/errors.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
-import { atomicBatchOf, Code, type Operation, operation } from "../engine/keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, operation, setOf } from "../engine/keyspace/operation.ts";
 import { isFailure, isWrongType, type Result, wrongTypeError } from "../engine/keyspace/result.ts";
 import { hasMetadata, type Put, putOf, storedOf } from "../engine/operations/types/entries.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
 import { countOf, windowCountOf } from "../engine/operations/types/rate-limits.ts";
-import { deltaOf } from "../engine/operations/types/strings.ts";
+import { deltaOf, SetFlag } from "../engine/operations/types/strings.ts";
 import { opaqueFlags } from "../storage/extension.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
@@ -25,7 +25,7 @@ import type { Scope } from "./requests/scope.ts";
 import { tooManyConflicts, updateAttemptsMax } from "./updates/updates.ts";
 
 export interface RateLimitOptions extends CallOptions {
-  /** Separates this limit from others with the same key and window, such as `"login"`. Default: none. */
+  /** Identifies the limit, such as `"login"`. Without it, calls share a counter if their `limit` and `window` are equal. */
   readonly name?: string | undefined;
   /** The number of calls allowed per window. */
   readonly limit: number;
@@ -47,6 +47,7 @@ export interface RateLimit {
   readonly resetAt: number;
 }
 
+const zero = Buffer.from("0");
 const rateLimitNames = ["name", "limit", "window", "tolerance", ...callOptionNames];
 
 /** See `Cache.increment`. */
@@ -62,15 +63,13 @@ export async function increment(
   if (options !== undefined)
     requireOptions(options, setOptionNamesOf("increment"), "increment", "{ ttl: 60 }");
   // Defaults that suit cached values would lengthen or shorten the counter's window.
-  const overrides = options?.ttl === undefined ? { jitter: 0 } : exactly(options.ttl);
+  const overrides = options?.ttl === undefined ? { jitter: 0 } : exactly(0);
   const put = scope.put(withDefaults<SetOptions>(overrides, options), "increment");
-  const { parts, at } = incrementOperationsOf(scope.key(key), by, put);
-  const isSingleOperation = parts.length === 1;
-  const sum = (results: Result): number =>
-    sumOf(key, isSingleOperation ? results : (results as readonly Result[])[at]!);
+  const request = atomicBatchOf(incrementOperationsOf(scope.key(key), by, put));
+  const sum = (results: Result): number => sumOf(key, (results as readonly Result[])[1]!);
   for (let round = 1; round <= updateAttemptsMax; round++) {
     try {
-      return await scope.execute(isSingleOperation ? parts[0]! : atomicBatchOf(parts), sum, options);
+      return await scope.execute(request, sum, options);
     } catch (error) {
       if (!(error instanceof RingcacheError && error.code === "WRONG_TYPE")) throw error;
     }
@@ -95,7 +94,13 @@ export async function rateLimit(
   }
   const windowMs = requireDuration(window, "window", { minMs: 1 });
   requireTolerance(tolerance);
-  const key = `${counterNamespaceOf(windowMs, name)}:${requireKey(subject)}`;
+  requireKey(subject);
+  if (name === undefined && scope.host.handle.joining !== undefined) await scope.joined(options);
+  const namespace = counterNamespaceOf(windowMs, name);
+  const key =
+    name === undefined && scope.host.hasLevel10
+      ? `${namespace};${limit}:${subject}`
+      : `${namespace}:${subject}`;
   const counting = countCall(scope, key, windowMs, options);
   const { sum, resetAt } = "sum" in counting ? counting : await counting;
   const count = sumOf(subject, sum);
@@ -171,17 +176,16 @@ export function requireName(name: string): string {
   );
 }
 
-/** Builds the operations that add to a counter, creating it with `put` if needed. Result `at` is the sum. */
-function incrementOperationsOf(
-  key: Buffer,
-  by: number,
-  put: Put,
-): { parts: readonly Operation[]; at: number } {
+/** Builds the operations that create a counter with `put` if it is missing, and add to it. The second returns the sum. */
+function incrementOperationsOf(key: Buffer, by: number, put: Put): Operation[] {
   const { expiry = 0 } = put;
-  const create = hasMetadata(put) ? [putOf(key, Buffer.from("0"), { ...put, if: "absent" })] : [];
+  const create = hasMetadata(put)
+    ? putOf(key, zero, { ...put, if: "absent" })
+    : setOf(key, zero, expiry, SetFlag.ifAbsent | SetFlag.dated);
   const add = operation(Code.add, [key], deltaOf(BigInt(by)));
-  const expire = operation(Code.expire, [key], { expiry, flags: ExpireFlag.ifNone });
-  return { parts: expiry === 0 ? [...create, add] : [...create, add, expire], at: create.length };
+  return expiry === 0
+    ? [create, add]
+    : [create, add, operation(Code.expire, [key], { expiry, flags: ExpireFlag.ifNone })];
 }
 
 export function sumOf(key: string, sum: Result): number {
@@ -207,7 +211,7 @@ async function rewriteAsCounter(scope: Scope<unknown>, name: string, call?: Call
     throw notAnIntegerError(name);
   }
   if (!Number.isSafeInteger(value)) throw notAnIntegerError(name);
-  const put = { ...preservedOptionsOf(found, {}), if: found.version };
+  const put = { ...preservedOptionsOf(found, {}), isDated: true, if: found.version };
   await scope.execute(putOf(key, Buffer.from(`${value}`), put), storedOf, call);
 }
 

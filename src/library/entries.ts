@@ -10,7 +10,7 @@ import { Flag } from "../storage/extension.ts";
 import type { Span } from "../storage/span.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
 import { versionOf, versionText } from "./encoding/versions.ts";
-import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
+import { type CallOptions, checkCall } from "./options/calls.ts";
 import type { Condition, SetOptions } from "./options/entry-options.ts";
 import { readRecord } from "./requests/reading.ts";
 import type { Scope } from "./requests/scope.ts";
@@ -39,9 +39,9 @@ export interface Stored {
   readonly version?: string;
 }
 
-/** Reads the raw entry, even if it is stale. Its bytes are copied, so the caller may keep them. */
+/** Reads the raw entry, even if it is stale or a lock. Its bytes are copied, so the caller may keep them. */
 export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Promise<Found | undefined> {
-  return scope.execute(
+  return scope.executeUnchecked(
     ofKey(Code.find, key),
     (result) => {
       const found = foundOf(result);
@@ -107,8 +107,7 @@ export async function compareAndSet<V>(
     ...scope.put(options, "compareAndSet"),
     if: { value: before },
   };
-  const stored = (result: Result): boolean =>
-    Array.isArray(result) ? storedOf(result).stored : isOne(result);
+  const stored = (result: Result): boolean => storedOf(result).stored;
   if (await scope.store(scope.key(key), encoded, put, stored, options)) return true;
   if (scope.codec.serializer !== structuredSerializer || !Number.isSafeInteger(expected)) return false;
   // `increment` stores decimal digits, whatever the serializer.

@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test } from "vitest";
 import { type Cache, createCache, Embedded } from "../index.ts";
+import { settledBatch } from "./encoding/results.ts";
 
 const page = "x".repeat(10_000);
 
@@ -44,7 +45,7 @@ test("every way of writing to a namespace with `evict: false` survives a burst o
     "getOrSet",
     "increment",
     "nested:rewritten",
-    "rate-limit:3600000:ip",
+    "rate-limit:3600000;1:ip",
   ];
   expect([...(await kept.getMany(keys))]).toEqual(keys.map((key) => [key, 1]));
   expect([await ordinary.get("setMany"), await cache.get("flag:beta")]).toEqual([undefined, 1]);
@@ -53,7 +54,9 @@ test("every way of writing to a namespace with `evict: false` survives a burst o
 test("beyond its share an exempt namespace throws MEMORY_FULL, while the rest keeps caching", async () => {
   const cache = await open();
   const kept = cache.namespace("kept", { evict: false });
-  const stored = await kept.setMany(Array.from({ length: 600 }, (_, i) => [`${i}`, page] as const));
+  const stored = await settledBatch(
+    kept.setMany(Array.from({ length: 600 }, (_, i) => [`${i}`, page] as const)),
+  );
   expect(new Set([...stored.errors.values()].map((error) => Reflect.get(error, "code")))).toEqual(
     new Set(["MEMORY_FULL"]),
   );

@@ -2,11 +2,12 @@
 
 import { RingcacheError } from "../base/errors.ts";
 import { defaultNodeConfig } from "../config/config.ts";
-import { described, requireOptions } from "../config/options.ts";
+import { described, requireBoolean, requireOptions } from "../config/options.ts";
 import { Code, everyPartition, type Operation, operation } from "../engine/keyspace/operation.ts";
 import { selectorOf } from "../engine/keyspace/selectors.ts";
 import { clearOf } from "../engine/operations/databases.ts";
 import type { Removal } from "../node/routing/removal.ts";
+import { ClearRule } from "../storage/cached-clear.ts";
 import { tagBytesMax } from "../storage/extension.ts";
 import { Invalidation } from "../storage/invalidations.ts";
 import { type CallOptions, callOptionNames } from "./options/calls.ts";
@@ -21,10 +22,9 @@ export interface InvalidateOptions extends CallOptions {
 }
 
 export interface ClearOptions extends CallOptions {
-  /**
-   * `"cached"` keeps rate-limit counters, locks and entries that are exempt from eviction, such as sessions. Default:
-   * all entries are removed.
-   */
+  /** Also removes sessions, locks, rate-limit counters, entries that are exempt from eviction, and Redis clients' keys. */
+  readonly all?: boolean;
+  /** Keeps exempt entries even in a namespace with `evict: false`. Elsewhere, that is the default. */
   readonly only?: "cached";
 }
 
@@ -57,24 +57,43 @@ export async function invalidateTag(
   );
 }
 
-/** See `Cache.clear`. Throws OPTION_INVALID synchronously. */
+/** See `Cache.clear`. Throws OPTION_INVALID and KEY_INVALID synchronously. */
 export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promise<void> {
-  requireOptions(options, ["only", ...callOptionNames], "clear", '{ only: "cached" }');
-  const { only } = options;
-  if (only !== undefined && only !== "cached") {
-    throw new RingcacheError("OPTION_INVALID", `only must be "cached", not ${described(only)}`);
+  requireOptions(options, ["all", "only", ...callOptionNames], "clear", "{ all: true }");
+  const { all = false, only } = options;
+  requireBoolean(all, "all");
+  if (only !== undefined && (only !== "cached" || all)) {
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      all ? "all and only exclude each other" : `only must be "cached", not ${described(only)}`,
+    );
   }
-  if (only === undefined) scope.host.counters.clear(scope.prefix);
-  const invalidate = (part: Operation): Promise<void> =>
-    scope.host.removing(options, (removal) => invalidateAllPartitions(scope, removal, part, options));
-  if (only === undefined && scope.prefix === "") return invalidate(clearOf(0));
-  const flags = only === undefined ? Invalidation.clear : Invalidation.clearCached;
-  const prefix = Buffer.from(scope.prefix);
-  if (prefix.length > tagBytesMax) {
+  const { host, prefix } = scope;
+  scope.refuseSessions(prefix);
+  const name = Buffer.from(prefix);
+  if (name.length > tagBytesMax) {
     const message = `clear needs a namespace of less than ${tagBytesMax} bytes, including its parents' names`;
     throw new RingcacheError("OPTION_INVALID", message);
   }
-  return invalidate(operation(Code.invalidate, [], { flags, name: prefix }));
+  if (all) host.counters.clear(prefix);
+  const invalidate = (): Promise<void> => {
+    const part =
+      all && prefix === ""
+        ? clearOf(0)
+        : operation(Code.invalidate, [], { flags: clearKindOf(scope, options), name });
+    return host.removing(options, (removal) => invalidateAllPartitions(scope, removal, part, options));
+  };
+  // The kind depends on the feature level.
+  if (all || host.handle.joining === undefined) return invalidate();
+  return host.unsent.after(scope.joined(options), invalidate);
+}
+
+function clearKindOf({ host, policy, prefix }: Scope<unknown>, { all, only }: ClearOptions): number {
+  if (all === true) return Invalidation.clear;
+  if (policy.evict === false && only === undefined)
+    return host.hasLevel10 ? ClearRule.withExempt : Invalidation.clear;
+  // A namespace owns its prefix, whoever has written the keys.
+  return prefix === "" && host.hasLevel10 ? ClearRule.libraryOnly : Invalidation.clearCached;
 }
 
 /** Sends the invalidation even if a circuit is open, so that it reaches the available partitions. */

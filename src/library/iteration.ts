@@ -10,8 +10,9 @@ import type { Result } from "../engine/keyspace/result.ts";
 import { scanOf } from "../engine/operations/databases.ts";
 import { cursorEnd } from "../storage/key-index.ts";
 import { Span } from "../storage/span.ts";
-import { withoutLocks } from "./locks.ts";
+import { find } from "./entries.ts";
 import { type CallOptions, callOptionNames } from "./options/calls.ts";
+import { isLock, mayBeLock } from "./requests/reserved-keys.ts";
 import type { Scope } from "./requests/scope.ts";
 
 export interface IterationOptions extends CallOptions {
@@ -81,9 +82,25 @@ async function* scanPages(
       };
       const { keys, next } = await scope.execute(atomicBatchOf([scan], partition), page, options);
       cursor = next;
-      if (keys.length > 0) yield { partition, keys: await withoutLocks(scope, keys, options) };
+      if (keys.length > 0) yield { partition, keys: await withoutReserved(scope, keys, options) };
     }
   }
+}
+
+/** Filters out the keys of locks and sessions. */
+async function withoutReserved(
+  scope: Scope<unknown>,
+  keys: readonly Buffer[],
+  call: CallOptions,
+): Promise<readonly Buffer[]> {
+  const entries: Buffer[] = [];
+  for (const key of keys) {
+    const name = key.toString();
+    const isReserved =
+      scope.sessionPrefixOf(name) !== undefined || (mayBeLock(name) && isLock(await find(scope, key, call)));
+    if (!isReserved) entries.push(key);
+  }
+  return entries;
 }
 
 /** Reads the values of the first keys that fit in a page, at least one. A removed key's value is undefined. */

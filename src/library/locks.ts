@@ -3,8 +3,13 @@
 import { sleep } from "../base/runtime.ts";
 import { requireOptions } from "../config/options.ts";
 import { fromNow } from "../engine/keyspace/expiry.ts";
+import { atomicBatchOf, Code, operation } from "../engine/keyspace/operation.ts";
+import type { Result } from "../engine/keyspace/result.ts";
 import {
+  FindFlag,
+  foundOf,
   type Put,
+  type PutResult,
   putOf,
   removalOf,
   storedOf,
@@ -13,11 +18,13 @@ import {
 } from "../engine/operations/types/entries.ts";
 import { waitUntilRemoved } from "../engine/operations/types/loads.ts";
 import { Flag } from "../storage/extension.ts";
+import { requireKey } from "./encoding/keys.ts";
 import { versionText } from "./encoding/versions.ts";
 import { find } from "./entries.ts";
 import { type CallOptions, callOptionNames, throwIfAborted } from "./options/calls.ts";
 import { type Duration, requireDuration } from "./options/durations.ts";
-import { type Scope, separator } from "./requests/scope.ts";
+import { isLock, lockConflict, lockPrefix } from "./requests/reserved-keys.ts";
+import type { Scope } from "./requests/scope.ts";
 
 export interface LockOptions extends CallOptions {
   /** Time after which the lock expires unless it is renewed. */
@@ -27,8 +34,6 @@ export interface LockOptions extends CallOptions {
 }
 
 const lockOptionNames = ["ttl", "wait", ...callOptionNames];
-/** Locks are entries with this key prefix. */
-const lockPrefix = "lock:";
 const holderBytes = 16;
 /** A waiter retries at least this often, because the owner that would notify it of a release may fail. */
 const waitMsMax = 2_000;
@@ -45,13 +50,17 @@ export async function lock(
   const ttlMs = requireDuration(options.ttl, "ttl", { minMs: 1 });
   const waitMs = options.wait === undefined ? 0 : requireDuration(options.wait, "wait");
   const { runtime } = scope.host;
-  const key = scope.key(lockPrefix + name);
+  const key = scope.key(lockPrefix + (typeof name === "number" ? name : requireKey(name)));
   // The holder ID is JSON text, so that it is readable through the other APIs.
   const holder = Buffer.from(`"${runtime.randomBytes(holderBytes).toString("hex")}"`);
   const untilMs = runtime.monotonicMs() + waitMs;
   while (true) {
     throwIfAborted(options.signal);
-    const taken = await scope.execute(putOf(key, holder, lockPutOf(ttlMs, "absent")), storedOf, options);
+    const request = atomicBatchOf([
+      putOf(key, holder, lockPutOf(ttlMs, "absent")),
+      operation(Code.find, [key], { flags: FindFlag.withoutValue }),
+    ]);
+    const taken = await scope.executeUnchecked(request, takenOf, options);
     if (taken.stored) return new Lease(scope, key, holder, taken, ttlMs);
     const leftMs = untilMs - runtime.monotonicMs();
     if (leftMs <= 0) return undefined;
@@ -59,21 +68,11 @@ export async function lock(
   }
 }
 
-/** Filters out locks. They are recognized by their flag, because applications may use the same prefix for entries. */
-export async function withoutLocks(
-  scope: Scope<unknown>,
-  keys: readonly Buffer[],
-  call: CallOptions,
-): Promise<readonly Buffer[]> {
-  const entries: Buffer[] = [];
-  for (const key of keys) {
-    if (key.indexOf(lockPrefix) === 0 || key.includes(separator + lockPrefix)) {
-      const found = await find(scope, key, call);
-      if (found === undefined || (found.flags & Flag.pinned) !== 0) continue;
-    }
-    entries.push(key);
-  }
-  return entries;
+/** Throws KEY_INVALID if a value has the key, because the lock would seem to be held forever. */
+function takenOf(results: Result): PutResult {
+  const [put, found] = results as readonly [Result, Result];
+  if (found !== null && !isLock(foundOf(found))) throw lockConflict();
+  return storedOf(put);
 }
 
 async function waitForRelease(
@@ -85,7 +84,7 @@ async function waitForRelease(
   const { runtime } = scope.host;
   const call = { timeout: `${Math.ceil(waitMs) + pauseMs}ms`, ...(signal && { signal }) } as const;
   try {
-    await scope.execute(waitUntilRemoved(key, Math.ceil(waitMs)), () => undefined, call);
+    await scope.executeUnchecked(waitUntilRemoved(key, Math.ceil(waitMs)), () => undefined, call);
   } catch {
     await sleep(runtime, Math.min(waitMs, pauseMs * (0.5 + runtime.random())));
   }
@@ -128,7 +127,7 @@ export class Lease implements AsyncDisposable {
     return await this.#attemptAsHolder(async () => {
       const { since, lsn } = this.#version;
       const request = putOf(this.#key, this.#holder, lockPutOf(ttlMs, { since, lsn }));
-      const renewed = await this.#scope.execute(request, storedOf);
+      const renewed = await this.#scope.executeUnchecked(request, storedOf);
       if (renewed.stored) this.#version = renewed;
       return renewed.stored;
     });
@@ -137,7 +136,7 @@ export class Lease implements AsyncDisposable {
   /** Releases the lock. Returns false if it was no longer held. */
   async release(): Promise<boolean> {
     return await this.#attemptAsHolder(() =>
-      this.#scope.execute(removalOf(this.#key, this.#version), wasRemoved),
+      this.#scope.executeUnchecked(removalOf(this.#key, this.#version), wasRemoved),
     );
   }
 

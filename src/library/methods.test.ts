@@ -3,6 +3,7 @@ import { entryPoints } from "../../tests/support/entry-points.ts";
 import { Code, operation } from "../engine/keyspace/operation.ts";
 import { type Cache, createCache, Embedded } from "../index.ts";
 import { createTestCache } from "../testing.ts";
+import { settledBatch } from "./encoding/results.ts";
 
 const names = Array.from({ length: 600 }, (_, i) => `key ${i}`);
 
@@ -17,23 +18,23 @@ describe.each(entryPoints)("$name", (entryPoint) => {
 
   test("setMany, getMany and deleteMany report a result or error per key, across owners", async () => {
     const many = a!.namespace<number>("many");
-    const stored = await many.setMany([...names.map((name, i) => [name, i] as const), ["", 1]]);
+    const stored = await settledBatch(many.setMany([...names.map((name, i) => [name, i] as const), ["", 1]]));
     expect([stored.size, [...stored.errors.keys()]]).toEqual([600, [""]]);
-    const found = await b!.namespace<number>("many").getMany([...names, "none", "\ud800"]);
+    const found = await settledBatch(b!.namespace<number>("many").getMany([...names, "none", "\ud800"]));
     expect([...found]).toEqual(names.map((name, i) => [name, i]));
     expect([...found.errors]).toEqual([["\ud800", expect.objectContaining({ code: "KEY_INVALID" })]]);
     // These keys have characters of one to four bytes in UTF-8.
     const long = "ü".repeat(40_000);
     const written = ["ü", "€ 1", "plain", "😀", "plain 2"];
     await a!.namespace<string>("many").setMany(written.map((name) => [name, name]));
-    const mixed = await b!.namespace<string>("many").getMany([...written, long]);
+    const mixed = await settledBatch(b!.namespace<string>("many").getMany([...written, long]));
     expect([...mixed]).toEqual(written.map((name) => [name, name]));
     expect([...mixed.errors]).toEqual([[long, expect.objectContaining({ code: "KEY_TOO_LONG" })]]);
     await a!.set("many:odd", "no number");
     const bad = b!.namespace("many", {
       serializer: { encode: () => Buffer.alloc(1), decode: () => JSON.parse("{") },
     });
-    expect((await bad.getMany(["odd"])).errors.get("odd")).toBeInstanceOf(SyntaxError);
+    expect((await settledBatch(bad.getMany(["odd"]))).errors.get("odd")).toBeInstanceOf(SyntaxError);
     const deleted = await many.deleteMany(["key 1", "none"], { timeout: "5s" });
     expect([...deleted]).toEqual([
       ["key 1", true],
@@ -54,7 +55,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     for (const cache of [a!, b!]) {
       await expect(cache.get("hash")).rejects.toMatchObject(refused);
       await expect(cache.entry("hash")).rejects.toMatchObject(refused);
-      expect((await cache.getMany(["hash"])).errors.get("hash")).toMatchObject(refused);
+      expect((await settledBatch(cache.getMany(["hash"]))).errors.get("hash")).toMatchObject(refused);
     }
     await a!.set("hash", 5);
     expect(await b!.get("hash")).toBe(5);

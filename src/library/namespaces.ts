@@ -4,8 +4,15 @@ import { ownString } from "../base/own-string.ts";
 import { described, requireBoolean, requireOptions, withDefaults } from "../config/options.ts";
 import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
 import { requireKey } from "./encoding/keys.ts";
+import { overDefaults } from "./options/entry-options.ts";
 import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
-import { type NamespacePolicy, type Scope, type ScopeOptions, separator } from "./requests/scope.ts";
+import {
+  type AdapterPolicy,
+  type NamespacePolicy,
+  type Scope,
+  type ScopeOptions,
+  separator,
+} from "./requests/scope.ts";
 
 export interface NamespaceOptions<V> extends CodecOptions<V>, NamespacePolicy {
   /**
@@ -13,6 +20,19 @@ export interface NamespaceOptions<V> extends CodecOptions<V>, NamespacePolicy {
    * set.
    */
   readonly defaults?: DefaultOptions;
+}
+
+/** Shared by all copies of this package. */
+const adapterOption: unique symbol = Symbol.for("ringcache.adapterOption");
+
+interface AdapterSettings extends AdapterPolicy {
+  /** The application's `defaults` don't apply, not even their tags. */
+  readonly ignoresDefaults?: boolean;
+}
+
+/** Returns options for `Cache.namespace` that aren't part of the public API. */
+export function adapterOptions(settings: AdapterSettings): object {
+  return { [adapterOption]: settings };
 }
 
 const policyNames = ["near", "evict", "failFast"] as const satisfies (keyof NamespacePolicy)[];
@@ -46,12 +66,18 @@ export function namespaceScopeOf<V>(
   requireOptions(options, namespaceOptionNames, "namespace", '{ defaults: { ttl: "10m" } }');
   const { defaults, serializer, compress } = options;
   if (defaults !== undefined) checkDefaults(defaults, scope.host.runtime);
+  const { ignoresDefaults, ...adapterPolicy } =
+    (options as { [adapterOption]?: AdapterSettings })[adapterOption] ?? {};
+  const inherited = ignoresDefaults === true ? undefined : scope.defaults;
+  const prefix = ownString(scope.prefix + name + separator);
+  const { sessionPrefixes } = scope.host;
+  if (adapterPolicy.holdsSessions === true && !sessionPrefixes.includes(prefix)) sessionPrefixes.push(prefix);
   return {
     codec: new Codec(
       withDefaults(scope.codec.options as CodecOptions<V>, { serializer, compress } as CodecOptions<V>),
     ),
-    policy: { ...scope.policy, ...policyOf(options) },
-    defaults: defaults === undefined ? scope.defaults : withDefaults(scope.defaults, defaults),
-    prefix: ownString(scope.prefix + name + separator),
+    policy: { ...scope.policy, ...policyOf(options), ...adapterPolicy },
+    defaults: defaults === undefined ? inherited : overDefaults(inherited, defaults),
+    prefix,
   };
 }

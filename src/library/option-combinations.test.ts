@@ -42,7 +42,11 @@ test("a refreshed entry has the tags and lifetime that the model gives it", asyn
     else await cache.getOrSet("k", load, { ...call, forceFresh });
 
     const model = { ...defaults, ...outer, ...inner, ...call };
-    const allTags = new Set([...model.tags, ...(factory.tags ?? []), ...(isUnmodified ? previousTags : [])]);
+    const allTags = new Set([
+      ...[defaults, outer, inner, call, factory].flatMap(({ tags = [] }) => tags),
+      ...(isUnmodified ? previousTags : []),
+    ]);
+    if (factory.ttl === 0) return void expect(await cache.entry("k")).toBeUndefined();
     const seconds = factory.ttl ?? model.ttl;
     const life = Math.min(seconds === 0 ? Infinity : seconds + model.jitter / 2, model.idle || Infinity);
 

@@ -173,7 +173,9 @@ test("all getOrSet options except the per-call ones can be set as defaults", asy
   await expect(quick.getOrSet("k", never)).rejects.toMatchObject({ code: "FACTORY_TIMEOUT" });
   const own = quick.getOrSet("k", never, { hardTimeout: "30ms" });
   await expect(own).rejects.toThrow(/longer than 30 ms/);
-  expect((await quick.getOrSetMany(["k"], never)).errors.get("k")).toMatchObject({ code: "FACTORY_TIMEOUT" });
+  await expect(quick.getOrSetMany(["k"], never)).rejects.toMatchObject({
+    cause: { code: "FACTORY_TIMEOUT" },
+  });
   await quick.getOrSet("none", () => undefined);
   expect(await quick.getOrSet("none", () => 1)).toBeUndefined();
   for (const wrong of [{ hardTimeout: 0 }, { signal: AbortSignal.abort() }, { eager: 2 }]) {

@@ -75,7 +75,7 @@ test("the calls of a client whose cluster is gone reject before the process exit
     await print(cache.set("a", 1));
     await print(cache.keys().next());
     await print(cache.clear());
-    await print(cache.getMany(["a"]).then(({ errors }) => errors.get("a").code));
+    await print(cache.getMany(["a"]).catch(({ results }) => results.errors.get("a").code));
     await cache.close();`;
   expect(outputOf(script)).toEqual(new Array(5).fill("DEADLINE_EXCEEDED"));
 });

@@ -87,6 +87,11 @@ export class QueryResults {
     this.serializer = this.#scope.codec.serializer;
   }
 
+  /** The number of tags that every result gets from the cache's `defaults`. */
+  get defaultTagCount(): number {
+    return this.#scope.defaults?.tags?.length ?? 0;
+  }
+
   /** The monotonic start time of the innermost factory that encloses the current call, if any. */
   get enclosingLoadAtMs(): number | undefined {
     return enclosingFactories().at(-1)?.startedAtMs;

@@ -62,8 +62,8 @@ test("loaded values that can't be stored are counted, and logged with the reason
   expect(await prices.getOrSet("unreachable", () => 1)).toBe(1);
   expect(counts).toMatchObject({ loads: 1, failedLoads: 0, unstored: 1 });
   const other = await createCache({ coordination: new Embedded(), log });
-  expect(await other.getOrSet("no JSON", () => 5n)).toBe(5n);
-  expect(await other.getOrSet("no JSON", () => 5n)).toBe(5n);
+  expect(await other.getOrSet("no JSON", () => /a/)).toEqual(/a/);
+  expect(await other.getOrSet("no JSON", () => /a/)).toEqual(/a/);
   expect(await other.getOrSet("skipped", ({ skip }) => skip(1))).toBe(1);
   expect(other.node.namespaces.of("")).toMatchObject({ loads: 3, unstored: 2 });
   await other.close();
@@ -73,7 +73,7 @@ test("loaded values that can't be stored are counted, and logged with the reason
       event: "values-unstored",
       namespace: "",
       values: 1,
-      error: `the value can't be serialized as JSON: a BigInt or a circular reference needs serializer: "structured"`,
+      error: `the value can't be serialized as JSON: it is a RegExp`,
     },
     [],
   ]);

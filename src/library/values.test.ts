@@ -1,8 +1,10 @@
 /** Serializers, counters, locks and refreshes in combination, through a member and a client. */
+
 import { beforeAll, describe, expect, test, vi } from "vitest";
 import { entryPoints } from "../../tests/support/entry-points.ts";
 import type { Cache, ErrorHandler } from "../index.ts";
 import { createTestCache } from "../testing.ts";
+import { settledBatch } from "./encoding/results.ts";
 
 async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   const found: T[] = [];
@@ -35,7 +37,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
       await expect(cache.entry("user:1")).rejects.toMatchObject(error);
       await expect(cache.update("user:1", () => 1)).rejects.toMatchObject(error);
       await expect(all(cache.entries())).rejects.toMatchObject(error);
-      expect((await cache.getMany(["user:1"])).errors.get("user:1")).toMatchObject(error);
+      expect((await settledBatch(cache.getMany(["user:1"]))).errors.get("user:1")).toMatchObject(error);
     }
     expect(await text.get("user:1")).toBe("\uFEFFAlice ✓");
     for (const value of [1, "\ud800"])
@@ -190,7 +192,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     ["rows", [{ id: "1", name: "Alice" }]],
   ])("a batch factory that returns %s fails instead of caching misses", async (name, rows) => {
     const cache = client.namespace(name, { defaults: { negativeTtl: "1h" } });
-    const { errors } = await cache.getOrSetMany(["1"], () => rows as never);
+    const { errors } = await settledBatch(cache.getOrSetMany(["1"], () => rows as never));
     expect(errors.get("1")).toMatchObject({
       code: "FACTORY_FAILED",
       message: expect.stringContaining("string keys"),

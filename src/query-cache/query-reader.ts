@@ -144,7 +144,7 @@ export class QueryReader {
       const alteration = alterationOf(value, results.serializer);
       const problem =
         alteration === undefined
-          ? this.#addTags(state, query, seen, context)
+          ? this.#addTags(state, query, seen, context, results)
           : {
               message: `${alteration}. Return plain data, such as the rows alone, or give the cache a serializer that preserves it`,
             };
@@ -162,6 +162,7 @@ export class QueryReader {
     query: Query,
     seen: Seen,
     context: FactoryContext<unknown>,
+    { defaultTagCount }: QueryResults,
   ): Refusal | undefined {
     const { reads, unwatched } = this.factories.complete(query.reads, seen, coverage);
     const gap = coverage.gapIn(reads);
@@ -176,7 +177,7 @@ export class QueryReader {
     if (unwatched.length > 0 && this.#installer !== undefined) extra.push(tags.statements);
     const isExtended = reads.length + extra.length > query.reads.length;
     const ownCount = isExtended ? ((context as Partial<FactoryCall<unknown>>).tagCount ?? 0) : 0;
-    const otherCount = (query.options.tags?.length ?? 0) + ownCount + extra.length;
+    const otherCount = defaultTagCount + (query.options.tags?.length ?? 0) + ownCount + extra.length;
     const all = extra.concat(coverage.tagsOf(reads, tags, otherCount));
     if (isExtended && all.length - extra.length + otherCount > tagsMax)
       return { message: "a result depends on too many tables and tags, including those of its nested calls" };

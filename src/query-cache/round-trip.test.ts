@@ -1,6 +1,6 @@
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { jsonSerializer, structuredSerializer } from "../library/encoding/serializers.ts";
+import { structuredSerializer } from "../library/encoding/serializers.ts";
 import { alterationOf } from "./round-trip.ts";
 
 test.each<[string, unknown]>([
@@ -24,7 +24,7 @@ test.each<[unknown, unknown]>([
   [Object(1), Object(2)],
   [Uint8Array.of(1).buffer, Uint8Array.of(2).buffer],
 ])("a custom serializer that turns %o into %o alters it", (value, copy) => {
-  expect(alterationOf(value, { ...jsonSerializer, decode: () => copy })).toMatch("would change");
+  expect(alterationOf(value, { ...structuredSerializer, decode: () => copy })).toMatch("would change");
 });
 
 test("built-in types, cycles and objects of another realm are unaltered", () => {

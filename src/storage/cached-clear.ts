@@ -1,14 +1,23 @@
 /**
- * The name of an `Invalidation.clearCached`: a u8 length, the key prefix, and the owner's `--no-evict` patterns as JSON.
- * It carries the patterns so that it hides the same entries on every replica, in a backup, and after a restart with other
+ * The name of an `Invalidation.clearCached`: a u8 length, the key prefix, and a JSON array. That has the owner's
+ * `--no-evict` patterns and, from feature level 10, possibly a {@link ClearRule}. It carries the patterns so that it hides the same entries on every replica, in a backup, and after a restart with other
  * patterns.
  */
 import { globOf } from "../input/glob.ts";
 import { clearingDatabaseOf, clientKey } from "./databases.ts";
 import { Flag, isKept } from "./extension.ts";
 
-export function cachedClearName(prefix: Buffer, patterns: readonly string[]): Buffer {
-  return Buffer.concat([Buffer.of(prefix.length), prefix, Buffer.from(JSON.stringify(patterns))]);
+/** Changes what a clear of cached values covers. A request has it in place of `Invalidation.clearCached`. The numbers are stored. */
+export const ClearRule = {
+  /** Keeps the keys of Redis and HTTP clients, which have no extension. The library gives all its values one. */
+  libraryOnly: 6,
+  /** Also removes exempt entries. */
+  withExempt: 7,
+} as const;
+
+export function cachedClearName(prefix: Buffer, patterns: readonly string[], rule?: number): Buffer {
+  const spared = rule === undefined ? patterns : [...patterns, rule];
+  return Buffer.concat([Buffer.of(prefix.length), prefix, Buffer.from(JSON.stringify(spared))]);
 }
 
 /** Here and below, names and their parts are Latin-1. */
@@ -20,25 +29,35 @@ export function sparedPatternsOf(name: string): string {
   return name.slice(1 + name.charCodeAt(0));
 }
 
+type Selector = (key: Buffer, flags: number) => boolean;
+
 /** Tells cached values from other entries, and compiles each set of patterns only once. */
 export class CachedValues {
-  readonly #globs = new Map<string, readonly ((key: Buffer) => boolean)[]>();
+  readonly #selectors = new Map<string, Selector>();
 
   /** Whether the invalidation with this name covers the entry. Fragments are removed with their head. */
   covers(name: string, key: Buffer, flags: number): boolean {
-    if (isKept(flags) || (flags & Flag.exempt) !== 0 || clearingDatabaseOf(key) !== 0) return false;
+    if (isKept(flags) || clearingDatabaseOf(key) !== 0) return false;
     for (let i = name.charCodeAt(0); i > 0; i--) if (key[i - 1] !== name.charCodeAt(i)) return false;
     const text = sparedPatternsOf(name);
-    let globs = this.#globs.get(text);
-    if (globs === undefined) {
-      const patterns = JSON.parse(Buffer.from(text, "latin1").toString()) as string[];
-      globs = patterns.map((pattern) => globOf(Buffer.from(pattern)));
-      this.#globs.set(text, globs);
-    }
-    return !globs.some((matches) => matches(clientKey(key)));
+    if (!this.#selectors.has(text)) this.#selectors.set(text, selectorOf(text));
+    return this.#selectors.get(text)!(key, flags);
   }
 
   clear(): void {
-    this.#globs.clear();
+    this.#selectors.clear();
   }
+}
+
+function selectorOf(text: string): Selector {
+  const spared = JSON.parse(Buffer.from(text, "latin1").toString()) as (string | number)[];
+  if (spared.includes(ClearRule.withExempt)) return () => true;
+  const isLibraryOnly = spared.includes(ClearRule.libraryOnly);
+  const globs = spared
+    .filter((one) => typeof one === "string")
+    .map((pattern) => globOf(Buffer.from(pattern)));
+  return (key, flags) => {
+    if ((flags & Flag.exempt) !== 0 || (isLibraryOnly && (flags & Flag.length) === 0)) return false;
+    return !globs.some((matches) => matches(clientKey(key)));
+  };
 }

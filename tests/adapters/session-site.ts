@@ -8,6 +8,8 @@ import type expressSession from "express-session";
 import fastify, { type FastifyPluginCallback } from "fastify";
 import { expect, onTestFinished, vi } from "vitest";
 import type { RingcacheSessionStore } from "../../src/adapters/session.ts";
+import type { Cache } from "../../src/library/cache.ts";
+import { adapterOptions } from "../../src/library/namespaces.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
 import { requireUpstream } from "../support/upstream.ts";
 
@@ -127,4 +129,9 @@ export async function cacheWithClock(): Promise<{ cache: TestCache; advance(ms: 
       cache.advance(`${ms}ms`);
     },
   };
+}
+
+/** The entries of a session store, which the cache's own methods refuse. */
+export function sessionEntriesOf(cache: Cache): Cache {
+  return cache.namespace("session", adapterOptions({ holdsSessions: true }));
 }

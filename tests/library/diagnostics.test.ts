@@ -29,14 +29,14 @@ describe("without a logger, one process warning has the remedy", () => {
 
   test.each([
     [
-      "a row with a BigInt",
-      "cache.getOrSet('user', () => ({ id: 1n }))",
-      /BigInt.*serializer: "structured".*ORM rows/,
+      "a row with a promise",
+      "cache.getOrSet('user', () => ({ id: Promise.resolve(1) }))",
+      /"id" is a promise, which needs await/,
     ],
     [
       "several such rows",
-      "cache.getOrSetMany(['a', 'b'], ({ keys }) => new Map(keys.map((key) => [key, 1n])))",
-      /BigInt/,
+      "cache.getOrSetMany(['a', 'b'], ({ keys }) => new Map(keys.map((key) => [key, /a/])))",
+      /RegExp/,
     ],
     ["a value that is too large", "cache.getOrSet('file', () => 'x'.repeat(17e6))", /at most.*Split/],
     ["a serializer that can't encode", `${custom(throwing)}.getOrSet('key', () => 1)`, /"rows".*unsupported/],

@@ -60,7 +60,7 @@ test("five members and three clients allow all of a limit, and at most its toler
   for (const slowCalls of [1, 6, 12]) {
     const key = `slow-${slowCalls}`;
     for (const child of fleet) expect(await allowed(child, key, slowCalls)).toBe(slowCalls);
-    expect(await fleet[0]!.run(`return cache.has("rate-limit:3600000:${key}")`)).toBe(false);
+    expect(await fleet[0]!.run(`return cache.has("rate-limit:3600000;1000:${key}")`)).toBe(false);
     expect(await inAll(key, 125 - slowCalls, 8)).toBe(1_000 - 8 * slowCalls);
     expect(await inAll(key, 200, 8)).toBeLessThanOrEqual(100);
   }
@@ -155,7 +155,7 @@ test("a process reports its calls however it ends, except by kill -9", async () 
     await allowed(others[i]!, `${i}`, 10);
     others[i]!.send(JSON.stringify([0, end]));
     await others[i]!.exited;
-    expect(await survivor!.run(`return cache.get("rate-limit:3600000:${i}")`), end).toBe(count);
+    expect(await survivor!.run(`return cache.get("rate-limit:3600000;10000000:${i}")`), end).toBe(count);
   }
 });
 

@@ -9,6 +9,7 @@ import { keptAlive, microtask, sleep, systemRuntime } from "../../base/runtime.t
 import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { Entry } from "../../library/entries.ts";
+import { adapterOptions } from "../../library/namespaces.ts";
 import { exactly } from "../../library/options/entry-options.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import { FailedInvalidations } from "../shared/failed-invalidations.ts";
@@ -145,7 +146,11 @@ export class Store {
     if (this.#namespaces !== undefined) return this.#namespaces;
     const cache = await this.#lazy.open();
     this.#namespaces ??= {
-      entries: cache.namespace("next", { serializer: "structured", failFast: true }),
+      entries: cache.namespace("next", {
+        serializer: "structured",
+        failFast: true,
+        ...adapterOptions({ isLoaded: true, ignoresDefaults: true }),
+      }),
       manifest: new TagManifest(cache),
     };
     return this.#namespaces;

@@ -9,6 +9,8 @@ import { createHash } from "node:crypto";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
+import { settledBatch } from "../../library/encoding/results.ts";
+import { adapterOptions } from "../../library/namespaces.ts";
 import { exactly } from "../../library/options/entry-options.ts";
 
 export type Freshness = "fresh" | "stale" | "expired";
@@ -38,7 +40,11 @@ export class TagManifest {
   #creating: Promise<void> | undefined;
 
   constructor(cache: Cache) {
-    this.#shards = cache.namespace<Shard>(namespace, { serializer: "json", failFast: true });
+    this.#shards = cache.namespace<Shard>(namespace, {
+      serializer: "json",
+      failFast: true,
+      ...adapterOptions({ ignoresDefaults: true }),
+    });
   }
 
   /** The state of an entry with these tags whose load started at `startedMs`. */
@@ -91,7 +97,7 @@ export class TagManifest {
   }
 
   async #getMany(keys: readonly string[]): Promise<ReadonlyMap<string, Shard>> {
-    const shards = await this.#shards.getMany(new Set(keys));
+    const shards = await settledBatch(this.#shards.getMany(new Set(keys)));
     for (const error of shards.errors.values()) throw error;
     this.#hasExisted ||= shards.size > 0;
     return shards;

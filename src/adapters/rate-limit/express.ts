@@ -96,7 +96,7 @@ export class ExpressStore {
 
   /** With a tolerance, other processes may deny requests for another second. */
   async resetAll(): Promise<void> {
-    await this.#cache.namespace(this.#limit.counters.namespace, { failFast: true }).clear();
+    await this.#cache.namespace(this.#limit.counters.namespace, { failFast: true }).clear({ all: true });
   }
 
   get #limit(): Limit {

@@ -7,6 +7,7 @@ import {
   type Handler,
   libraries,
   logIn,
+  sessionEntriesOf,
   startSite,
   userOf,
 } from "../../../tests/adapters/session-site.ts";
@@ -54,16 +55,17 @@ describe.each(settings)("with $library and $options", ({ library, options }) => 
       startSite(library, new RingcacheSessionStore(on, { ttl: "1h", ...given }), options);
     const [site, otherSite] = [await start(cache), await start(owner)];
     const { cookie } = await otherSite(logIn);
-    const key = (await owner.keys().next()).value!;
+    const entries = sessionEntriesOf(owner);
+    const key = (await entries.keys().next()).value!;
     const visit = async () => (await site(userOf, cookie)).result;
     advance(minutes * minute);
     expect(await visit()).toBe("alice");
     const endMinute = async () => {
-      const entry = await owner.entry(key);
+      const entry = await entries.entry(key);
       return entry && (entry.expiresAt! - startMs) / minute;
     };
     const other = async (handler: Handler) => (await otherSite(handler, cookie)).result;
-    return { owner, key, worker, timers, advance, visit, other, endMinute };
+    return { owner: entries, key, worker, timers, advance, visit, other, endMinute };
   }
 
   test("requests write nothing, and one renewal follows a second later", async () => {

@@ -9,6 +9,7 @@ import {
   libraries,
   logIn,
   type SiteOptions,
+  sessionEntriesOf,
   startSite,
   userOf,
 } from "../../../tests/adapters/session-site.ts";
@@ -34,17 +35,17 @@ async function loggedIn(
   const store = new RingcacheSessionStore(cache, { ttl: "30m", ...(slack !== "default" && { slack }) });
   const site = await startSite(library, store, { ...options, cookie: cookies[kind]() });
   const { cookie } = await site(logIn);
-  const key = (await cache.keys().next()).value!;
+  const key = (await sessionEntriesOf(cache).keys().next()).value!;
   const at = (minutes: number) => advance(startMs + minutes * minute - Date.now());
   const visit = async (minutes: number, handler: Handler) => {
     at(minutes);
     return (await site(handler, cookie)).result;
   };
   const endMinute = async () => {
-    const entry = await cache.entry(key);
+    const entry = await sessionEntriesOf(cache).entry(key);
     return entry && (entry.expiresAt! - startMs) / minute;
   };
-  return { at, visit, endMinute, store, id: key.slice("session:".length) };
+  return { at, visit, endMinute, store, id: key };
 }
 
 const withData =

@@ -176,7 +176,7 @@ test("after destroy, set ignores data that the store returned for that id, and s
   await call(store, "set", "id", fresh);
   expect((await ids()).sort()).toEqual(["copy", "id"]);
   await call(new RingcacheSessionStore(cache, { namespace: "moved" }), "set", "id", read);
-  expect(await cache.get("moved:id")).toEqual(fresh);
+  expect(await call(new RingcacheSessionStore(cache, { namespace: "moved" }), "get", "id")).toEqual(fresh);
 });
 
 test("with @fastify/session 11.0, a slow request doesn't undo a logout, and the next login works", async () => {

@@ -8,6 +8,7 @@ import {
   logIn,
   type SiteOptions,
   saveEnded,
+  sessionEntriesOf,
   startSite,
   userOf,
 } from "../../../tests/adapters/session-site.ts";
@@ -99,7 +100,7 @@ describe.each(entryPoints)("with $name", ({ name, cluster }) => {
   test("sessions, entry and has never use an eventual near cache", async () => {
     const cache = await open({ near: { maxMemory: "1mb", consistency: "eventual" } });
     const store = new RingcacheSessionStore(cache);
-    const sessions = cache.namespace("session");
+    const sessions = sessionEntriesOf(cache);
     await call(store, "set", "id", { user: "alice" });
     await untilSilent(() => sessions.get("id"));
     for (const read of [

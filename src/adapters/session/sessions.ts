@@ -8,6 +8,9 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, sleep, systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
+import { plainJsonSerializer, type Serializer } from "../../library/encoding/serializers.ts";
+import { adapterOptions } from "../../library/namespaces.ts";
+import { durationOf } from "../../library/options/durations.ts";
 import { type Condition, type EntryOptions, exactly } from "../../library/options/entry-options.ts";
 import {
   type HasSessionBackend,
@@ -48,7 +51,11 @@ export class Sessions {
   readonly #provisional = new WeakSet<object>();
 
   constructor(cache: Cache, namespace: string, renewals: Renewals, evict: boolean) {
-    const options = { serializer: "json", failFast: true } as const;
+    const options = {
+      serializer: plainJsonSerializer as Serializer<SessionData>,
+      failFast: true,
+      ...adapterOptions({ holdsSessions: true, ignoresDefaults: true }),
+    };
     this.entries = cache.namespace(namespace, { ...options, evict });
     this.#evictable = cache.namespace(namespace, { ...options, evict: true });
     this.#backend = (this.entries as Cache<SessionData> & HasSessionBackend)[sessionBackendMethod]();
@@ -150,7 +157,7 @@ export class Sessions {
   }
 
   #expireIn(id: string, ttlMs: number): Promise<boolean> {
-    return ttlMs <= 0 ? this.entries.delete(id) : this.entries.touch(id, ttlMs / 1_000);
+    return ttlMs <= 0 ? this.entries.delete(id) : this.entries.touch(id, durationOf(ttlMs / 1_000));
   }
 
   #create(id: string, data: SessionData): Promise<void> {

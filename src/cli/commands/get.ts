@@ -1,14 +1,17 @@
+import { isUtf8 } from "node:buffer";
 import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, exchange, parseJsonResponse } from "../client/client.ts";
 import { printable } from "../terminal/printable.ts";
 
-/** `ringcache get KEY [--raw]`. In JSON output, invalid UTF-8 becomes U+FFFD. */
+/** `ringcache get KEY [--raw]`. */
 export async function get(context: ClientContext): Promise<number> {
   const [key = ""] = context.operands;
   const { status, headers, body } = await exchange(context, "GET", `/entries/${encodeURIComponent(key)}`);
   if (status === 200 && headers["ringcache-node"] !== undefined) {
     const { raw, json } = context.values;
     if (json) {
+      if (!isUtf8(body))
+        throw new CommandError("The value isn't UTF-8 text. Use --raw instead of --json.", 1);
       await context.out(`${JSON.stringify({ found: true, value: body.toString("utf8") })}\n`);
       return 0;
     }

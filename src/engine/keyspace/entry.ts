@@ -15,7 +15,7 @@ import {
   timeBytes,
   typeOf,
 } from "../../storage/extension.ts";
-import { type Span, spanOf } from "../../storage/span.ts";
+import { copyBytes, type Span, spanOf } from "../../storage/span.ts";
 
 /** Size of the flags that precede the stored bytes whenever an entry with flags is serialized. */
 export const flagsBytes = 4;
@@ -154,6 +154,18 @@ export function flaggedBytes(flags: number, extension: Extension, value: Uint8Ar
   bytes.set(encoded, flagsBytes);
   bytes.set(value, flagsBytes + encoded.length);
   return bytes;
+}
+
+const datedHeader = flaggedBytes(0, { ...noExtension, storedAtMs: 1 }, new Uint8Array());
+
+/** Like {@link flaggedBytes}, for an entry whose only metadata is `storedAtMs`. */
+export function datedBytes(storedAtMs: number, { bytes, from, to }: Span): Buffer {
+  const { length } = datedHeader;
+  const flagged = Buffer.allocUnsafe(length + to - from);
+  copyBytes(datedHeader, 0, length - timeBytes, flagged, 0);
+  flagged.writeUIntBE(storedAtMs, length - timeBytes, timeBytes);
+  copyBytes(bytes, from, to, flagged, length);
+  return flagged;
 }
 
 /** Decompresses the entry's `value` if necessary. Throws if it is corrupt or longer than the entry declares. */

@@ -5,7 +5,7 @@
  * Without a match there is no write. The reply still waits as a read of the whole partition does, because an entry may be
  * missing only through a write that isn't visible yet.
  */
-import { cachedClearName } from "../../storage/cached-clear.ts";
+import { ClearRule, cachedClearName } from "../../storage/cached-clear.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
 import { clearKinds, Invalidation } from "../../storage/invalidations.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
@@ -64,7 +64,7 @@ export function mayMatch(store: PartitionStore, isWatched: boolean, { values, fl
     : store.mayHavePrefix(values[At.invalidate.name]!);
 }
 
-/** Flags: an {@link Invalidation}. */
+/** Flags: an {@link Invalidation} or a {@link ClearRule}. */
 export const invalidate: Execute = (space, request) => {
   const { values, flags } = request;
   if (!clearKinds.includes(flags)) return invalidateTags(space, request);
@@ -74,6 +74,8 @@ export const invalidate: Execute = (space, request) => {
   const { isWatched, loads, store } = space;
   if (loads.isEmpty && !mayMatch(store, isWatched, request)) return 0;
   if (flags === Invalidation.clearCached) return clearCached(space, name);
+  if (flags === ClearRule.libraryOnly || flags === ClearRule.withExempt)
+    return clearCached(space, name, flags);
   const isNamespace = flags === Invalidation.clear && name.length > 0;
   // An overflow would clear every database.
   if (isNamespace && store.hasOtherDatabases && store.invalidations.overflows(flags, name.toString("latin1")))
@@ -113,13 +115,13 @@ function invalidateKey(space: Keyspace, key: Key, kind: Invalidation): void {
 }
 
 /** If too many prefixes are pending, this clears the cached values of all. */
-function clearCached(space: Keyspace, prefix: Buffer): 1 {
+function clearCached(space: Keyspace, prefix: Buffer, rule?: number): 1 {
   const { invalidations, exemptPatterns } = space.store;
-  const name = cachedClearName(prefix, exemptPatterns);
+  const name = cachedClearName(prefix, exemptPatterns, rule);
   const overflows = invalidations.overflows(Invalidation.clearCached, name.toString("latin1"));
   space.invalidate(
     Invalidation.clearCached,
-    overflows ? cachedClearName(Buffer.alloc(0), exemptPatterns) : name,
+    overflows ? cachedClearName(Buffer.alloc(0), exemptPatterns, rule) : name,
   );
   return 1;
 }

@@ -1,7 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { RingcacheError } from "../../base/errors.ts";
-import { expiresAtMsMax } from "../../engine/keyspace/limits.ts";
 import { entryOptionsOf, keyOfPath, keyOfPlainTail, keyOfQuery, newSetBody, setOfBody } from "./request.ts";
 
 function codeOf(run: () => unknown): string {
@@ -14,14 +13,13 @@ function codeOf(run: () => unknown): string {
   return "none";
 }
 
-function setText(text: string, nowMs: number): ReturnType<typeof setOfBody> {
+function setText(text: string): ReturnType<typeof setOfBody> {
   const body = newSetBody();
   body.add(Buffer.from(text));
-  return setOfBody(body, "", nowMs);
+  return setOfBody(body, "");
 }
 
-const set = (fields: object, nowMs = 1_000): ReturnType<typeof setOfBody> =>
-  setText(JSON.stringify(fields), nowMs);
+const set = (fields: object): ReturnType<typeof setOfBody> => setText(JSON.stringify(fields));
 
 describe("keyOfQuery", () => {
   it.each([
@@ -104,13 +102,13 @@ describe("entryOptionsOf", () => {
   it.each([
     ["", 0],
     ["ttl=0", 0],
-    ["x=1&ttl=1.5", -1_500],
-    ["other=1", 0],
+    ["tag=1&TTL=1.5", -1_500],
   ])("%j is the expiry %j", (query, expiresAtMs) => {
-    expect(entryOptionsOf(query, 1_000).expiry ?? 0).toBe(expiresAtMs);
+    expect(entryOptionsOf(query).expiry ?? 0).toBe(expiresAtMs);
   });
 
   it.each([
+    ["expire=60", "FIELD_INVALID"],
     ["ttl=", "FIELD_INVALID"],
     ["ttl=1x", "FIELD_INVALID"],
     ["ttl=NaN", "FIELD_INVALID"],
@@ -118,7 +116,7 @@ describe("entryOptionsOf", () => {
     ["ttl=99999999999999", "TTL_INVALID"],
     ["ttl=%", "URL_INVALID"],
   ])("refuses %j: %s", (query, code) => {
-    expect(codeOf(() => entryOptionsOf(query, 1_000))).toBe(code);
+    expect(codeOf(() => entryOptionsOf(query))).toBe(code);
   });
 });
 
@@ -151,19 +149,20 @@ describe("setOfBody", () => {
     expect(set({ key: "k", value: "v", ttl }).options.expiry).toBe(expiresAtMs);
   });
 
-  it("accepts a TTL up to the maximum expiry time and rejects a millisecond more", () => {
-    expect(set({ key: "k", value: "v", ttl: 1 }, expiresAtMsMax - 1_000).options.expiry).toBe(-1_000);
-    expect(codeOf(() => set({ key: "k", value: "v", ttl: 1.001 }, expiresAtMsMax - 1_000))).toBe(
-      "TTL_INVALID",
-    );
+  it("rejects a timestamp as the TTL", () => {
+    expect(set({ key: "k", value: "v", ttl: 1e9 - 1 }).options.expiry).toBe(1_000 - 1e12);
+    expect(codeOf(() => set({ key: "k", value: "v", ttl: 1e9 }))).toBe("TTL_INVALID");
   });
 
-  it("keeps an empty value and ignores unknown fields", () => {
-    const { key, value } = set({ key: "k", value: "", more: 1 });
+  it("keeps an empty value and refuses unknown fields", () => {
+    const { key, value } = set({ key: "k", value: "" });
+    expect(() => set({ key: "k", value: "", expire: 60 })).toThrow(
+      '"expire" is unknown. Valid names: key, value, ttl',
+    );
     expect([key.toString(), value.length]).toEqual(["k", 0]);
   });
 
   it("does not read fields from __proto__", () => {
-    expect(codeOf(() => setText('{"__proto__":{"key":"k","value":"v"}}', 0))).toBe("KEY_MISSING");
+    expect(codeOf(() => setText('{"__proto__":{"key":"k","value":"v"}}'))).toBe("FIELD_INVALID");
   });
 });

@@ -1,11 +1,12 @@
 /** Parses keys, options and values from a request's URL and body. Invalid input throws a `RingcacheError`. */
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../../base/errors.ts";
+import { described } from "../../config/options.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
-import { expiresAtMsMax, keySizeBytesMax, noBytes, valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
+import { keySizeBytesMax, noBytes, valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
 import type { Put } from "../../engine/operations/types/entries.ts";
 import { parseBoolean } from "../../input/choice.ts";
-import { parseSeconds } from "../../input/duration.ts";
+import { parseSeconds, timestampFrom } from "../../input/duration.ts";
 import { hasPrefix } from "../../storage/databases.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import type { BoundedBytes } from "../json/bounded-bytes.ts";
@@ -59,14 +60,39 @@ export function integerOfQuery(query: string, name: string, max: number): number
   throw new RingcacheError("FIELD_INVALID", `"${name}" must be a whole number from 0 to ${max}.`);
 }
 
+const entryParameters = ["ttl", "stale", "tag", "tags"];
+
+/** Throws BODY_NOT_JSON, and FIELD_INVALID for a field that isn't among `known`. */
+export function endBody(body: JsonFields, known: ReadonlyMap<string, number>): void {
+  body.end();
+  if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
+  if (body.unknownName !== undefined) throw unknownField(body.unknownName, [...known.keys()]);
+}
+
+function unknownField(name: string, known: readonly string[]): RingcacheError {
+  return new RingcacheError(
+    "FIELD_INVALID",
+    `${described(name)} is unknown. Valid names: ${known.join(", ")}.`,
+  );
+}
+
 /** An entry's `ttl`, `stale` and tags. A time in the body overrides the query's; tags add up. Throws URL_INVALID, FIELD_INVALID and TTL_INVALID. */
-export function entryOptionsOf(query: string, nowMs: number, body?: JsonFields): Put {
-  const expiry = expiryOf(secondsOf("ttl", query, body), nowMs);
-  const staleMs = -expiryOf(secondsOf("stale", query, body), nowMs);
+export function entryOptionsOf(query: string, body?: JsonFields): Put {
+  for (const parameter of query === "" ? [] : new URLSearchParams(query).keys()) {
+    if (!entryParameters.includes(parameter.toLowerCase().replace("[]", "")))
+      throw unknownField(parameter, entryParameters);
+  }
+  const expiry = expiryOfQuery(query, body);
+  const staleMs = -expiryOf(secondsOf("stale", query, body));
   const tags = [...tagsOfQuery(query), ...tagsOfField(body?.get("tag")), ...tagsOfField(body?.get("tags"))];
   if (tags.length > tagsMax || tags.some(({ length }) => length === 0 || length > tagBytesMax))
     throw invalidTags();
   return { expiry, ...(staleMs > 0 && { staleMs }), ...(tags.length > 0 && { tags }) };
+}
+
+/** Throws URL_INVALID, FIELD_INVALID and TTL_INVALID. */
+export function expiryOfQuery(query: string, body?: JsonFields): number {
+  return expiryOf(secondsOf("ttl", query, body));
 }
 
 function tagsOfQuery(query: string): Buffer[] {
@@ -206,19 +232,18 @@ export function newSetBody(): JsonFields {
 }
 
 /**
- * Extracts the entry from the complete body and the query of a `POST /set`. `nowMs` is wall-clock time.
+ * Extracts the entry from the complete body and the query of a `POST /set`.
  * Throws BODY_NOT_JSON, KEY_MISSING, KEY_TOO_LONG, FIELD_INVALID, VALUE_TOO_LARGE and TTL_INVALID.
  */
-export function setOfBody(body: JsonFields, query: string, nowMs: number): SetRequest {
-  body.end();
-  if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
+export function setOfBody(body: JsonFields, query: string): SetRequest {
+  endBody(body, setFields);
   const key = body.get("key");
   if (key === undefined || (key.type === "string" && key.bytes.sizeBytes === 0)) checkKey(noBytes);
   const keyBytes = textOf("key", key);
   if (keyBytes.isTruncated) throw keyTooLong(keyBytes.sizeBytes);
   const value = textOf("value", body.get("value"));
   if (value.isTruncated) throw valueTooLarge(value.sizeBytes);
-  return { key: keyBytes.bytes(), value: value.bytes(), options: entryOptionsOf(query, nowMs, body) };
+  return { key: keyBytes.bytes(), value: value.bytes(), options: entryOptionsOf(query, body) };
 }
 
 export function valueTooLarge(sizeBytes: number): RingcacheError {
@@ -239,12 +264,13 @@ function textOf(name: string, field: JsonField | undefined): BoundedBytes {
 }
 
 /** Converts a TTL in seconds to an operation's expiry. 0 means no expiry, and a positive TTL is at least 1 ms. */
-function expiryOf(ttl: number, nowMs: number): number {
+function expiryOf(ttl: number): number {
   if (!(ttl >= 0)) throw new RingcacheError("TTL_INVALID", "The ttl is negative.");
   if (ttl === 0) return 0;
-  const ttlMs = Math.max(1, Math.round(ttl * 1000));
-  if (!(Math.floor(nowMs) + ttlMs <= expiresAtMsMax)) {
-    throw new RingcacheError("TTL_INVALID", "The ttl is too large.");
-  }
-  return fromNow(ttlMs);
+  if (ttl >= timestampFrom)
+    throw new RingcacheError(
+      "TTL_INVALID",
+      "The ttl is too large: it is a number of seconds, not a timestamp.",
+    );
+  return fromNow(Math.max(1, Math.round(ttl * 1000)));
 }

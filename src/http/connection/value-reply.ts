@@ -3,6 +3,8 @@
  * client reads.
  */
 
+import { isUtf8 } from "node:buffer";
+import { RingcacheError } from "../../base/errors.ts";
 import { freeBuffer } from "../../base/free-buffer.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { transitBuffer } from "../../base/transit-buffer.ts";
@@ -25,7 +27,7 @@ const chunkSizeBytesMax = 256 * 1024;
 const mustEscape = /[^\x20\x21\x23-\x5b\x5d-\x7e]/;
 
 /**
- * Sends the value as JSON, or a 404 if it is undefined. Invalid UTF-8 becomes U+FFFD. `value` is copied
+ * Sends the value as JSON, or a 404 if it is undefined. A value that isn't UTF-8 is refused. `value` is copied
  * before this returns, so it may be a view that is valid only during the call.
  */
 export function sendText(
@@ -38,6 +40,13 @@ export function sendText(
   const node = nodeJson(of);
   if (value === undefined) {
     batcher.add(res, 404, `{"found":false,"node":${node}}`, sendJson);
+    return;
+  }
+  if (!isUtf8(value)) {
+    sendError(
+      res,
+      new RingcacheError("VALUE_UNDECODABLE", "The value isn't UTF-8 text. Read it from /entries/KEY."),
+    );
     return;
   }
   if (value.length > chunkSizeBytesMax) {

@@ -50,6 +50,8 @@ test("PUT, GET, HEAD and DELETE work on a binary value", async () => {
   const value = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
   expect((await curl("some%00key", upload, value)).toString()).toBe('{"success":true,"node":"node-1"}');
   expect(await curl("some%00key")).toEqual(value);
+  const asText = await fetch(`http://127.0.0.1:${http.port}/get?key=some%00key`);
+  expect([asText.status, await asText.text()]).toEqual([409, expect.stringContaining("/entries/KEY")]);
   const head = (await curl("some%00key", ["-I"])).toString();
   expect(head).toMatch(
     /^HTTP\/1.1 200 OK\r\nContent-Type: application\/octet-stream\r\nContent-Length: 256\r\n/,

@@ -85,7 +85,7 @@ export function set(context: EntryContext, req: IncomingMessage, res: HttpRespon
       return;
     }
     try {
-      const request = setOfBody(body, query, context.runtime.wallMs());
+      const request = setOfBody(body, query);
       res.caller.requireKeyAccess(request.key);
       if (isConditional(req)) storeVersioned(context, res, request, preconditionsOf(req));
       else store(context, res, writeOf(request));
@@ -109,7 +109,7 @@ export function handleEntry(
     getBytes(context, res, key);
   } else if (req.method === "PUT") {
     res.caller.requireRole(entryRoles.PUT);
-    put(context, req, res, key, entryOptionsOf(query, context.runtime.wallMs()));
+    put(context, req, res, key, entryOptionsOf(query));
   } else if (req.method === "DELETE") {
     res.caller.requireRole(entryRoles.DELETE);
     remove(context, res, key);

@@ -8,6 +8,7 @@ import { tagBytesMax } from "../../storage/extension.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 import type { HttpResponse } from "../connection/http-connection.ts";
 import { sendJson } from "../connection/reply.ts";
+import { endBody } from "../connection/request.ts";
 import { isNull, JsonFields } from "../json/json-fields.ts";
 import type { EntryContext } from "./entries.ts";
 
@@ -37,8 +38,7 @@ export function invalidate(context: EntryContext, req: IncomingMessage, res: Htt
 
 /** Throws BODY_NOT_JSON, FIELD_INVALID, and the errors of `CacheService.execute`. */
 async function invalidateBy({ service, runtime }: EntryContext, body: JsonFields): Promise<void> {
-  body.end();
-  if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
+  endBody(body, fields);
   const tag = body.get("tag");
   if (tag?.type !== "string" || tag.hasLoneSurrogate || tag.bytes.isTruncated || tag.bytes.sizeBytes === 0) {
     throw new RingcacheError("FIELD_INVALID", `"tag" must be a string of 1 to ${tagBytesMax} bytes.`);

@@ -7,7 +7,7 @@ import { parseChoice } from "../../input/choice.ts";
 import { patternSizeBytesMax } from "../../input/glob.ts";
 import { clientKey, databaseCount, hasPrefix, storedKey } from "../../storage/databases.ts";
 import type { Caller } from "../connection/caller.ts";
-import { entryOptionsOf, integerOfQuery, parametersOf } from "../connection/request.ts";
+import { expiryOfQuery, integerOfQuery, parametersOf } from "../connection/request.ts";
 import {
   readKey,
   readKeys,
@@ -54,15 +54,11 @@ export async function deleteKey({ service }: EntryContext, caller: Caller, query
   return { deleted: count === 1 };
 }
 
-export async function expireKey(
-  { service, runtime }: EntryContext,
-  caller: Caller,
-  query: string,
-): Promise<object> {
+export async function expireKey({ service }: EntryContext, caller: Caller, query: string): Promise<object> {
   const key = permittedKey(caller, query);
   if (!parametersOf(query, "ttl")[0]?.toString().trim())
     throw new RingcacheError("FIELD_INVALID", '"ttl" is required; 0 removes the expiry.');
-  const { expiry = 0 } = entryOptionsOf(query, runtime.wallMs());
+  const expiry = expiryOfQuery(query);
   const [before] = await run(service, [ofKey(Code.expiry, key), operation(Code.expire, [key], { expiry })]);
   return { found: before !== -2 };
 }

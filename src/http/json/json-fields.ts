@@ -59,6 +59,8 @@ const notJson = "The request body isn't valid JSON.";
 export class JsonFields {
   /** The error message, if the input isn't a valid JSON object. */
   error: string | undefined;
+  /** The start of the first top-level name that wasn't requested. */
+  unknownName: string | undefined;
   /** The maximum bytes to keep, by field name. */
   readonly #sizesMax: ReadonlyMap<string, number>;
   /** If a name occurs twice, the last one wins, as in `JSON.parse`. */
@@ -214,7 +216,10 @@ export class JsonFields {
     this.#fieldName = name;
     this.#items = undefined;
     const sizeMax = this.#sizesMax.get(name);
-    if (sizeMax === undefined) return;
+    if (sizeMax === undefined) {
+      this.unknownName ??= given;
+      return;
+    }
     const field = newField(sizeMax);
     if (name !== given) {
       this.#inexact ??= new WeakSet();

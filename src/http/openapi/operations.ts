@@ -86,7 +86,7 @@ export const entryDescriptions: Readonly<Record<"GET" | "PUT" | "DELETE", Descri
 export const descriptions = {
   "/get": {
     operationId: "getValue",
-    summary: "Read a value as text",
+    summary: "Read a value as UTF-8 text",
     parameters: byKey,
     responses: { 200: object({ found: { const: true }, value: text, node }), 404: missing },
   },

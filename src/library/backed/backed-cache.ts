@@ -8,7 +8,7 @@ import type { Result } from "../../engine/keyspace/result.ts";
 import { PutNotice } from "../../engine/operations/backed.ts";
 import { type Put, type PutResult, storedOf } from "../../engine/operations/types/entries.ts";
 import type { Encoded } from "../encoding/codec.ts";
-import { Results } from "../encoding/results.ts";
+import { Results, requireComplete } from "../encoding/results.ts";
 import { jsonSerializer } from "../encoding/serializers.ts";
 import { type CallOptions, checkCall, isOne, timeoutMsOf, unlessAborted } from "../options/calls.ts";
 import { inChunks } from "../requests/chunks.ts";
@@ -64,14 +64,14 @@ export class BackedCache<V = unknown> {
     return (await this.#within(this.#loader.load([key])[0]!, call)).value;
   }
 
-  /** Like `get`, but loads up to 256 keys at once. Keys without a value are omitted, and failed keys are listed in `errors`. */
+  /** Like `get`, but loads up to 256 keys at once. Keys without a value are omitted. Throws BATCH_FAILED. */
   async getMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<V>> {
     requireIterable(keys, "getMany", '["7"]');
     checkCall(call, "getMany");
     const results = new Results<V>();
     const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
     await inChunks(new Set(keys), { signal: call?.signal }, (chunk) => this.#getChunk(chunk, limit, results));
-    return results;
+    return requireComplete(results, "getMany");
   }
 
   /**

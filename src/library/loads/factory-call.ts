@@ -5,6 +5,7 @@ import { fromNow } from "../../engine/keyspace/expiry.ts";
 import type { Put } from "../../engine/operations/types/entries.ts";
 import { Basis } from "../../engine/operations/types/load-completion.ts";
 import { Flag } from "../../storage/extension.ts";
+import type { Encoded } from "../encoding/codec.ts";
 import { type Duration, requireDuration } from "../options/durations.ts";
 import { type EntryOptions, putFrom, tagBytes } from "../options/entry-options.ts";
 
@@ -17,7 +18,7 @@ export interface FactoryContext<V> {
   readonly signal: AbortSignal;
   /** The previous value, if it is still stored. */
   readonly stale?: { readonly value: V; readonly ageMs: number };
-  /** Overrides the ttl of this value. */
+  /** Overrides the ttl of this value. With 0 or less it isn't stored, and with `Infinity` it never expires. */
   ttl(ttl: Duration): void;
   /** Adds tags to those in the options. */
   tags(...tags: string[]): void;
@@ -36,9 +37,12 @@ export class FactoryCall<V> implements FactoryContext<V> {
   readonly #tags = new Set<string>();
   readonly #staleTags: readonly Buffer[];
   #ttl: Duration | undefined;
+  #isExpired = false;
   /** The factory called `skip`, so its value is neither stored nor shared. */
   isSkipped = false;
   basis: Basis = Basis.source;
+  /** The serialized result. */
+  encoded: Encoded | undefined;
 
   constructor(key: string, stale: FactoryContext<V>["stale"], staleTags: readonly Buffer[] = []) {
     this.#staleTags = staleTags;
@@ -59,8 +63,10 @@ export class FactoryCall<V> implements FactoryContext<V> {
 
   // These are arrow functions, because factories destructure the context.
   readonly ttl = (ttl: Duration): void => {
-    requireDuration(ttl, "ttl", { code: "TTL_INVALID" });
-    this.#ttl = ttl;
+    const isOver = typeof ttl === "number" && ttl <= 0;
+    this.#isExpired =
+      isOver || (ttl !== Infinity && requireDuration(ttl, "ttl", { code: "TTL_INVALID" }) === 0);
+    this.#ttl = ttl === Infinity ? 0 : ttl;
   };
 
   readonly tags = (...tags: string[]): void => {
@@ -85,8 +91,9 @@ export class FactoryCall<V> implements FactoryContext<V> {
   /** The options with which the value is stored. Throws OPTION_INVALID for too many tags, and TTL_INVALID. */
   putFor(entry: EntryOptions, negativeTtlMs: number, value: V | undefined, runtime: Runtime): Put {
     const tags = [...new Set([...(entry.tags ?? []), ...this.#tags])];
-    if (value !== undefined) return putFrom({ ...entry, tags, ttl: this.#ttl ?? entry.ttl ?? 0 }, runtime);
     // Storing an entry that has expired removes the previous one.
+    if (value !== undefined && this.#isExpired) return { ...putFrom({ tags }, runtime), expiry: longAgoMs };
+    if (value !== undefined) return putFrom({ ...entry, tags, ttl: this.#ttl ?? entry.ttl ?? 0 }, runtime);
     const expiry = negativeTtlMs === 0 ? longAgoMs : fromNow(negativeTtlMs);
     return { ...putFrom({ tags }, runtime), flags: Flag.nothing, expiry };
   }

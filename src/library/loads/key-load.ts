@@ -15,6 +15,7 @@ import { throwIfAborted, unlessAborted } from "../options/calls.ts";
 import { callErrorHandler, type ErrorContext } from "../options/hidden-errors.ts";
 import { type LoadOptions, type LoadRules, loadRulesOf } from "../options/load-options.ts";
 import { isUnavailable } from "../requests/circuit-breaker.ts";
+import { refuseLock } from "../requests/reserved-keys.ts";
 import { enclosingFactories, recordRead, runFactory } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
 import { FactoryCall, type FactoryContext } from "./factory-call.ts";
@@ -90,14 +91,10 @@ export class KeyLoad<V> {
    * Deletes the old value when a forced refresh could not store its own. No read may return the old value
    * after the refresh has returned.
    */
-  async #removeOldValue(): Promise<void> {
-    try {
-      await this.#withTimeout(this.#loads.remove(this.#key), () =>
-        this.#throwTimeout("the previous value was not removed"),
-      );
-    } catch (error) {
-      if (!isUnavailable(error) || this.#rules.whenUnavailable === "throw") throw error;
-    }
+  #removeOldValue(): Promise<void> {
+    return this.#withTimeout(this.#loads.remove(this.#key), () =>
+      this.#throwTimeout("the previous value was not removed"),
+    );
   }
 
   async #load(): Promise<V | undefined> {
@@ -171,6 +168,7 @@ export class KeyLoad<V> {
     untilMs: number,
   ): Promise<{ readonly value: V | undefined } | undefined> {
     const { status, token } = loaded;
+    refuseLock(loaded.found);
     // A forced refresh never answers with the previous value.
     const found = this.#rules.forceFresh ? undefined : loaded.found;
     if (status === Status.hit) return await this.#decodeHit(found!);
@@ -310,7 +308,8 @@ export class KeyLoad<V> {
       return undefined;
     }
     const put = call.putFor(this.#rules.entry, negativeTtlMs, value, this.#runtime);
-    const encoded = value === undefined ? noValue : await this.#scope.codec.encodeForStorage(value);
+    const encoded =
+      value === undefined ? noValue : await this.#scope.codec.encodeForStorage(value, call.encoded);
     const flags = encoded.flags | (put.flags ?? 0);
     const { bytes, plainBytes } = encoded;
     // Negative entries are never exempt from eviction.
@@ -361,7 +360,7 @@ export class KeyLoad<V> {
       if (call.isSkipped) return { kind: "unshared" };
       if (value === undefined) return { kind: "nothing" };
       this.#reportUnstored(why);
-      const { bytes, flags, plainBytes } = await this.#scope.codec.encodeForStorage(value);
+      const { bytes, flags, plainBytes } = await this.#scope.codec.encodeForStorage(value, call.encoded);
       return { kind: "found", found: loadedEntryOf(bytes, flags, plainBytes, call.basis) };
     };
     const failed = (error: RingcacheError): LoadOutcome => ({ kind: "failed", error });
@@ -415,7 +414,20 @@ export class KeyLoad<V> {
     this.#scope.counts.loads++;
     const loading = runFactory(own, () => call.invoke(this.#factory, this.#runtime, hardTimeoutMs));
     loading.catch(() => this.#scope.counts.failedLoads++);
-    return loading;
+    return loading.then((value) =>
+      value === undefined || call.isSkipped ? value : this.#asCached(call, value),
+    );
+  }
+
+  /** The value as later callers get it. One that can't be cached is returned as it is, and storing it reports why. */
+  #asCached(call: FactoryCall<V>, value: V): V {
+    const { codec } = this.#scope;
+    try {
+      call.encoded = codec.encode(value);
+      return codec.decodeRetained(call.encoded.bytes, this.#name);
+    } catch {
+      return value;
+    }
   }
 
   /** Returns the cached value, and counts it as a hit or a stale read. */

@@ -2,7 +2,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../../config/options.ts";
-import { Results } from "../encoding/results.ts";
+import { Results, requireComplete } from "../encoding/results.ts";
 import { checkLoad, type LoadOptions, loadRulesOf } from "../options/load-options.ts";
 import { inChunks } from "../requests/chunks.ts";
 import { readMany } from "../requests/many.ts";
@@ -160,5 +160,7 @@ export async function getOrSetMany<V>(
       if (value !== undefined && value !== negative) results.set(key, value);
     }
   });
-  return results;
+  if (rules.rethrow)
+    for (const error of results.errors.values()) if (!(error instanceof RingcacheError)) throw error;
+  return requireComplete(results, "getOrSetMany");
 }

@@ -1,7 +1,9 @@
 /** Tests the guarantees of `getOrSet` and tags on a three-node cluster. */
+
 import { beforeAll, describe, expect, test } from "vitest";
 import { entryPoints } from "../../../tests/support/entry-points.ts";
 import type { Cache } from "../../index.ts";
+import { settledBatch } from "../encoding/results.ts";
 
 /** A factory that blocks until `open` is called. */
 function held(value: string | undefined): {
@@ -265,7 +267,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     const fails = (): never => {
       throw new Error("no database");
     };
-    const got = await b().getOrSetMany(["fail 0", "fail 1", "fail 2", ""], fails);
+    const got = await settledBatch(b().getOrSetMany(["fail 0", "fail 1", "fail 2", ""], fails));
     expect([...got]).toEqual([
       ["fail 0", "there"],
       ["fail 1", "stale"],
@@ -274,16 +276,18 @@ describe.each(entryPoints)("$name", (entryPoint) => {
       ["fail 2", { code: "FACTORY_FAILED", cause: new Error("no database") }],
       ["", { code: "KEY_MISSING" }],
     ]);
-    const wrong = await b().getOrSetMany(["fail 2"], (() => "text") as never);
+    const wrong = await settledBatch(b().getOrSetMany(["fail 2"], (() => "text") as never));
     expect(wrong.errors.get("fail 2")).toMatchObject({ message: expect.stringContaining("pairs of keys") });
-    const own = await b().getOrSetMany(["fail 3"], async () => [
-      ["fail 3", await b().getOrSet("fail 3", () => "v")],
-    ]);
+    const own = await settledBatch(
+      b().getOrSetMany(["fail 3"], async () => [["fail 3", await b().getOrSet("fail 3", () => "v")]]),
+    );
     expect(own.errors.get("fail 3")).toMatchObject({ message: expect.stringContaining("its own key") });
-    const late = await b().getOrSetMany(["fail 0", "fail 4"], () => new Promise(() => {}), {
-      // The stored key must be read within this time, even on a busy machine.
-      timeout: "2s",
-    });
+    const late = await settledBatch(
+      b().getOrSetMany(["fail 0", "fail 4"], () => new Promise(() => {}), {
+        // The stored key must be read within this time, even on a busy machine.
+        timeout: "2s",
+      }),
+    );
     expect([late.get("fail 0"), late.errors.get("fail 4")]).toMatchObject([
       "there",
       { code: "DEADLINE_EXCEEDED" },

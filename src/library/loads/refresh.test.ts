@@ -122,7 +122,7 @@ test("a forced refresh that ends late doesn't replace the value of a later one",
 test.each<[string, unknown, (key: string) => Promise<unknown>]>([
   ["its new tag is invalidated", 1, () => other.invalidateTag("new")],
   ["the key is expired", 1, (key) => other.expire(key)],
-  ["its value can't be serialized", 1n, async () => {}],
+  ["its value can't be serialized", /a/, async () => {}],
 ])("a forced refresh removes the older value if %s", async (key, value, meanwhile) => {
   await one.set(key, 0, { stale: "1h" });
   const refresh = await start(one, key, { forceFresh: true, tags: ["new"] });
@@ -152,7 +152,7 @@ test("refreshes whose partition moves meanwhile leave no older value", async () 
   expect([await other.entry(forced), await other.entry(emptied)]).toEqual([undefined, undefined]);
 });
 
-test("a forced refresh during an outage removes the older value when the cache is back", async () => {
+test("forced refreshes and batches reject during an outage", async () => {
   const own = new Embedded();
   const first = await createCache({ coordination: own, partitions: 1, requestDeadlineMs: 200 });
   let resume!: () => void;
@@ -168,11 +168,17 @@ test("a forced refresh during an outage removes the older value when the cache i
   await first.set("key", 0, { timeout: 60 });
   await first.node.close();
   await first.close();
-  const strict = second.getOrSet("key", () => 1, { forceFresh: true, whenUnavailable: "throw" });
-  await expect(strict).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED" });
-  expect(await second.getOrSet("key", () => 1, { forceFresh: true })).toBe(1);
+  const refresh = second.getOrSet("key", () => 1, { forceFresh: true });
+  await expect(refresh).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED" });
+  await expect(second.getOrSetMany(["key"], () => [["key", 1]], { forceFresh: true })).rejects.toMatchObject({
+    code: "BATCH_FAILED",
+  });
+  for (const batch of [() => second.deleteMany(["key"]), () => second.setMany([["key", 2]])])
+    await expect(batch()).rejects.toMatchObject({
+      code: "BATCH_FAILED",
+      cause: { code: "DEADLINE_EXCEEDED" },
+    });
   resume();
-  expect(await second.get("key", { timeout: 60 })).toBeUndefined();
 });
 
 class NotFound extends Error {
@@ -229,7 +235,7 @@ test.each([[new RangeError("too far")], [{ statusCode: 403, message: "no" }], ["
 
 test("rethrow works as a default and for batches, and leaves timeouts as they are", async () => {
   const strict = one.namespace("rethrow", { defaults: { rethrow: true } });
-  expect((await strict.getOrSetMany(["a"], fails)).errors.get("a")).toEqual(new Error("no database"));
+  await expect(strict.getOrSetMany(["a"], fails)).rejects.toEqual(new Error("no database"));
   const slow = strict.getOrSet("slow", () => new Promise(() => {}), { hardTimeout: "5ms" });
   await expect(slow).rejects.toMatchObject({ code: "FACTORY_TIMEOUT" });
 });

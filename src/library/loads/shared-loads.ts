@@ -50,9 +50,6 @@ export interface SharingLimit {
 const waitMs = 2_000;
 const waitSeconds = 10;
 
-/** The longest deadline that an operation can have, because a delete after a fallback has to outlast the outage. */
-const removalDeadlineMs = 600_000;
-
 export class SharedLoads {
   readonly #host: Host;
   readonly #waits = new Map<string, Promise<LoadOutcome>>();
@@ -189,13 +186,8 @@ export class SharedLoads {
     await this.#sendGuarded(key, removalOf(key, { since: version.since, lsn: 0 }), wasRemoved);
   }
 
-  /** Deletes the entry. In an outage this rejects, but the delete stays queued without keeping the process alive. */
-  remove(key: Buffer): Promise<void> {
-    const removed = new Promise<void>((resolve, reject) => {
-      const done = (error: unknown): void => (error === undefined ? resolve() : reject(error));
-      this.#host.handle.execute(ofKey(Code.delete, key), done, removalDeadlineMs);
-    });
-    return this.#host.breaker.guard(key, removed);
+  async remove(key: Buffer): Promise<void> {
+    await this.#sendGuarded(key, ofKey(Code.delete, key), isOne);
   }
 
   /** Reports the factory's failure to the owner. For `backoffMs`, see {@link Abandonment}. */

@@ -12,7 +12,7 @@ const undecodableTimes = 3;
 const undecodableKeysMax = 256;
 
 const remedies: Readonly<Record<string, string>> = {
-  FIELD_INVALID: `For rows with dates or decimals, see "ORM rows" in ringcache's docs/guides/caching.md.`,
+  FIELD_INVALID: "Return plain data, or give the cache a serializer for it.",
   VALUE_TOO_LARGE: "Split the value over several keys.",
   VALUE_UNDECODABLE: "All processes need the same serializer, which must decode what it encodes.",
   MEMORY_FULL: "Raise maxMemory, or shorten the TTLs.",

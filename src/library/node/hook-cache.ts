@@ -134,7 +134,10 @@ class PartitionEntries<V> implements HookCache<V> {
       if (++count % chunkEntries === 0 || this.#access.isCongested(partition))
         await this.#access.pause(partition);
       const put = putWith(options, this.#defaults, "setMany", this.#runtime);
-      const result = this.#access.execute(partition, putOf(key, bytes, { ...put, flags, plainBytes }));
+      const result = this.#access.execute(
+        partition,
+        putOf(key, bytes, { ...put, flags, plainBytes, isDated: true }),
+      );
       if (isFailure(result)) throw new RingcacheError("FIELD_INVALID", result.failure);
       results.set(name, true);
     }

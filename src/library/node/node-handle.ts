@@ -27,7 +27,6 @@ export interface NodeFacts {
   /** Equal for all nodes of one cluster. */
   readonly clusterId: string;
   readonly partitionCount: number;
-  /** Read by the `ringcache/postgres` of 0.9.0, which may share this process. */
   readonly featureLevel: number;
   /** See `sharesWindow` in `node/partition-host/window-handover.ts`. */
   readonly sharesWindow: boolean;

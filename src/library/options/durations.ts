@@ -1,15 +1,15 @@
 /** Parses the durations in the library's options. */
 import { type ErrorCode, RingcacheError } from "../../base/errors.ts";
 import { described } from "../../config/options.ts";
-import { type DurationUnit, parseDurationMs } from "../../input/duration.ts";
+import { type DurationUnit, parseDurationMs, timestampFrom } from "../../input/duration.ts";
 
-/** A number of seconds, which may be fractional, or a string with a unit, such as `"250ms"`, `"5 min"` or `"1h30m"`. */
+/** A number of seconds below 10⁹, which may be fractional, or a string with a unit, such as `"250ms"`, `"5 min"` or `"1h30m"`. */
 export type Duration = number | `${number}${DurationUnit}` | `${number}${string}${DurationUnit}`;
 
 /** Converts a duration to whole milliseconds, rounding up. Returns NaN if it is invalid. */
 export function durationMs(given: unknown): number {
   if (typeof given === "number")
-    return given >= 0 && given < Infinity ? Math.ceil(given * 1_000) : Number.NaN;
+    return given >= 0 && given < timestampFrom ? Math.ceil(given * 1_000) : Number.NaN;
   return typeof given === "string" ? Math.ceil(parseDurationMs(given)) : Number.NaN;
 }
 
@@ -25,6 +25,16 @@ export function requireDuration(
   const most = maxMs < Number.MAX_SAFE_INTEGER ? `, at most ${maxMs / 1_000} s` : "";
   throw new RingcacheError(
     code,
-    `${name} must be a number of seconds or a duration such as "10m"${least}${most}, not ${described(given)}`,
+    `${name} must be a number of seconds or a duration such as "10m"${least}${most}, not ${describedDuration(given)}`,
   );
+}
+
+export function describedDuration(given: unknown): string {
+  const isTimestamp = Number.isFinite(given) && (given as number) >= timestampFrom;
+  return isTimestamp ? `${given}, which looks like a timestamp` : described(given);
+}
+
+/** A number of seconds from a framework, which may exceed {@link timestampFrom}. */
+export function durationOf(seconds: number): Duration {
+  return seconds >= timestampFrom ? `${seconds}s` : seconds;
 }

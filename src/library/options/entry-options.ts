@@ -8,7 +8,7 @@ import { expiresAtMsMax } from "../../engine/keyspace/limits.ts";
 import type { Found, Put } from "../../engine/operations/types/entries.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import { type CallOptions, callOptionNames } from "./calls.ts";
-import { type Duration, durationMs, requireDuration } from "./durations.ts";
+import { type Duration, describedDuration, durationMs, durationOf, requireDuration } from "./durations.ts";
 
 export interface EntryOptions {
   /** Time to live. Omitted or 0 means no expiry. */
@@ -19,7 +19,7 @@ export interface EntryOptions {
   readonly idle?: Duration;
   /** How long the entry is kept as a stale value after its `ttl`. */
   readonly stale?: Duration;
-  /** Tags for `invalidateTag`: up to 64 strings of at most 255 bytes each. */
+  /** Tags for `invalidateTag`, in addition to those of the `defaults`: up to 64 strings of at most 255 bytes each. */
   readonly tags?: readonly string[];
 }
 
@@ -39,9 +39,9 @@ const setOptionNames: readonly string[] = [...entryOptionNames, ...callOptionNam
 const conditionalOptionNames: readonly string[] = [...setOptionNames, "if"];
 const none: Put = {};
 
-/** Options for an entry that lives exactly `ttl`, whatever the defaults of the cache are. */
-export function exactly(ttl: Duration): EntryOptions {
-  return { ttl, jitter: 0, idle: 0, stale: 0 };
+/** Options for an entry that lives exactly this long, whatever the defaults of the cache are. */
+export function exactly(seconds: number): EntryOptions {
+  return { ttl: durationOf(seconds), jitter: 0, idle: 0, stale: 0 };
 }
 
 export function setOptionNamesOf(method: string): readonly string[] {
@@ -56,8 +56,15 @@ export function putWith(
   runtime: Runtime,
 ): Put {
   if (options !== undefined) requireOptions(options, setOptionNamesOf(method), method, "{ ttl: 60 }");
-  if (defaults !== undefined) return putFrom(withDefaults<EntryOptions>(defaults, options), runtime);
+  if (defaults !== undefined) return putFrom(overDefaults<EntryOptions>(defaults, options), runtime);
   return options === undefined ? none : putFrom(options, runtime);
+}
+
+/** Merges options over defaults. Tags add up, so that a namespace's tag invalidates all its entries. */
+export function overDefaults<T extends EntryOptions>(defaults: T | undefined, options: T | undefined): T {
+  const merged = withDefaults(defaults, options);
+  if (defaults?.tags === undefined || !Array.isArray(options?.tags)) return merged;
+  return { ...merged, tags: [...new Set([...defaults.tags, ...options.tags])] };
 }
 
 /** Throws OPTION_INVALID and TTL_INVALID. */
@@ -83,7 +90,7 @@ function lifeMsOf(ttl: Duration, jitter: Duration | undefined, runtime: Runtime)
   }
   throw new RingcacheError(
     "TTL_INVALID",
-    `ttl must be a non-negative number of seconds within the date range, or a duration such as "10m", not ${described(ttl)}`,
+    `ttl must be a non-negative number of seconds within the date range, or a duration such as "10m", not ${describedDuration(ttl)}`,
   );
 }
 

@@ -1,4 +1,5 @@
-/** Lets `get`, `has`, `delete`, `set` and `compareAndSet` accept lenient arguments, and warns of suspect ones. */
+/** Lets `get`, `has`, `delete`, `set` and `compareAndSet` accept lenient arguments whose meaning is clear. */
+import { RingcacheError } from "../../base/errors.ts";
 import { canHoldOptions, described, notOptions, pickOptions, warnOnce } from "../../config/options.ts";
 import { type CallOptions, callOptionNames } from "./calls.ts";
 import { type Duration, durationMs } from "./durations.ts";
@@ -11,7 +12,12 @@ export function callOptionsOf(given: unknown, method: string): CallOptions | und
   return typeof given === "number" ? undefined : optionsOf(given, callOptionNames, method, "{ signal }");
 }
 
-export function setOptionsOf(given: unknown, method: string): WriteOptions | undefined {
+export function setOptionsOf(given: unknown, method: string, extra?: unknown): WriteOptions | undefined {
+  if (extra !== undefined)
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `${method} takes its options in one object, such as { ttl: 60, if: "absent" }`,
+    );
   if (given === undefined) return undefined;
   if (typeof given === "number" || isSecondsText(given) || !Number.isNaN(durationMs(given))) {
     warnOnce(
@@ -35,8 +41,7 @@ function optionsOf(
 ): object | undefined {
   if (given === undefined || given === null) return undefined;
   if (canHoldOptions(given)) return pickOptions(given, known, method);
-  warnOnce(method, () => `${notOptions(given, method, example)}; the argument is ignored`);
-  return undefined;
+  throw new RingcacheError("OPTION_INVALID", notOptions(given, method, example));
 }
 
 function isSecondsText(value: unknown): boolean {

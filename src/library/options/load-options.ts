@@ -1,16 +1,10 @@
 /** The options that control how `getOrSet` loads a missing or stale value. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import {
-  described,
-  requireBoolean,
-  requireFunction,
-  requireOptions,
-  withDefaults,
-} from "../../config/options.ts";
+import { described, requireBoolean, requireFunction, requireOptions } from "../../config/options.ts";
 import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./calls.ts";
 import { type Duration, requireDuration } from "./durations.ts";
-import { type EntryOptions, entryOptionNames, putWith } from "./entry-options.ts";
+import { type EntryOptions, entryOptionNames, overDefaults, putWith } from "./entry-options.ts";
 import type { ErrorHandler } from "./hidden-errors.ts";
 
 /** Defaults that individual calls can override. */
@@ -41,7 +35,7 @@ export interface DefaultOptions extends EntryOptions {
 export interface LoadOptions extends DefaultOptions, CallOptions {
   /**
    * Runs the factory even if a fresh value is stored. Others read the old value until the call resolves, and never
-   * afterwards. If the factory fails, the call rejects and that value stays.
+   * afterwards. If the factory fails or the cache is unavailable, the call rejects and that value may stay.
    */
   readonly forceFresh?: boolean;
 }
@@ -100,7 +94,7 @@ export function loadRulesOf(options: LoadOptions, defaults: DefaultOptions | und
     rethrow = false,
     onError,
     ...others
-  }: LoadOptions = defaults === undefined ? options : withDefaults<LoadOptions>(defaults, options);
+  }: LoadOptions = defaults === undefined ? options : overDefaults<LoadOptions>(defaults, options);
   const { negativeTtl = 0, whenUnavailable = "factory", timeout, ttl, jitter, idle, stale, tags } = others;
   requireOneOf(revalidate, ["wait", "background"], "revalidate");
   requireOneOf(whenUnavailable, ["factory", "throw"], "whenUnavailable");
@@ -118,7 +112,7 @@ export function loadRulesOf(options: LoadOptions, defaults: DefaultOptions | und
     onError,
     timeoutMs: timeout === undefined ? undefined : timeoutMsOf(timeout),
     negativeTtlMs: requireDuration(negativeTtl, "negativeTtl"),
-    whenUnavailable,
+    whenUnavailable: forceFresh ? "throw" : whenUnavailable,
   };
 }
 

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { entryPoints } from "../../../tests/support/entry-points.ts";
 
 const general = { limit: 1_200, window: "1h", tolerance: 0.1 } as const;
-const counterOf = (key: string): string => `rate-limit:3600000:${key}`;
+const counterOf = (key: string): string => `rate-limit:3600000;1200:${key}`;
 
 describe.each(entryPoints)("$name", ({ cluster }) => {
   const { open } = cluster();

@@ -14,8 +14,8 @@ import { Host } from "../requests/host.ts";
 
 const fates = ["answered", "refused", "request lost", "reply lost"] as const;
 /** The allowance of each of four processes is 25. */
-const general = { limit: 1_000, window: "1h", tolerance: 0.1 } as const;
-const counterKey = "rate-limit:3600000:ip";
+const general = { limit: 1_000, window: "1h", tolerance: 0.1, name: "general" } as const;
+const counterKey = "rate-limit:3600000/general:ip";
 
 let owner: TestCache;
 let runtime: ManualRuntime;
@@ -25,7 +25,7 @@ beforeEach(async () => {
   hasEarlyCalls = false;
   owner = await createTestCache();
   // Waits until every partition is active, so that requests are executed as they arrive.
-  await owner.clear();
+  await owner.clear({ all: true });
   runtime = new ManualRuntime();
 });
 afterEach(() => owner.close());
@@ -182,7 +182,7 @@ test("with failFast, an open circuit fails the calls beyond the allowance, and l
   expect([one.requests, await owner.get(`fast:${counterKey}`)]).toEqual([2, 27]);
 });
 
-test("different limits share a local counter, but names and namespaces don't", async () => {
+test("different limits of one name share a local counter, but other names and namespaces don't", async () => {
   const one = new Process();
   expect([await one.allowed(20), await one.allowed(20, { limit: 30 }), await one.allowed(1_000)]).toEqual([
     20, 10, 960,
@@ -213,7 +213,7 @@ test("long keys are exact, and 10,000 counters are reported within two minutes",
 test("a test cache ignores the tolerance, so a reset takes effect at once", async () => {
   for (const _ of [1, 2]) {
     expect(await owner.rateLimit("ip", { ...general, limit: 1 })).toMatchObject({ allowed: true });
-    await owner.clear();
+    await owner.clear({ all: true });
   }
 });
 
@@ -308,9 +308,9 @@ describe("with early calls", () => {
   test.each<[string, (cache: Cache) => Promise<unknown>, number]>([
     ["delete", (cache) => cache.delete(counterKey), 1_000],
     ["deleteMany", (cache) => cache.deleteMany([counterKey]), 1_000],
-    ["clear", (cache) => cache.clear(), 1_000],
-    ["a clear of cached values", (cache) => cache.clear({ only: "cached" }), 990],
-    ["a clear of another namespace", (cache) => cache.namespace("other").clear(), 990],
+    ["a clear of everything", (cache) => cache.clear({ all: true }), 1_000],
+    ["a clear of cached values", (cache) => cache.clear(), 990],
+    ["a clear of another namespace", (cache) => cache.namespace("other").clear({ all: true }), 990],
   ])("%s treats the process's early calls as it treats the counter", async (_, remove, left) => {
     const one = new Process();
     await one.allowed(10);
@@ -406,7 +406,7 @@ describe("with early calls", () => {
           if (!allowed) expect(callsUntil(resetAt).length).toBeGreaterThanOrEqual(40);
           made.push({ atMs: runtime.wallMs(), allowed });
         }
-        const counter = await cache.entry("rate-limit:60000:ip");
+        const counter = await cache.entry("rate-limit:60000/general:ip");
         if (counter?.isStale === false) ends.add(counter.expiresAt!);
       }
       for (const [i, endMs] of [...ends].entries())

@@ -1,6 +1,7 @@
 /** The state shared by a cache and all its namespaces: the node, the circuit breaker and the unsent requests. */
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
+import { hasLevel10 } from "../../config/release.ts";
 import { Removal } from "../../node/routing/removal.ts";
 import { type ExitHandler, onProcessExit } from "../../process/process-exit.ts";
 import { ShutdownSignals } from "../../process/shutdown-signals.ts";
@@ -28,6 +29,8 @@ export class Host {
   readonly unsent: UnsentRequests;
   readonly unsaved: UnsavedWrites;
   readonly closed: Promise<void>;
+  /** The key prefixes of the session stores. */
+  readonly sessionPrefixes: string[] = [];
   /** The open query caches, which are included in reports and closed with the node. */
   readonly queryCaches = new Set<{
     readonly id: string;
@@ -36,8 +39,9 @@ export class Host {
     status(): QueryCacheStatus;
     close(): Promise<void>;
   }>();
-  /** Writes whose values are still being compressed, by key as Latin-1. See `Scope.store`. */
+  /** Requests that wait for their compression or for the check against locks, by key as Latin-1. See `Scope.store`. */
   readonly #compressing = new Map<string, Promise<void>>();
+  #hasLevel10 = false;
   #signals: ShutdownSignals | undefined;
   #unfollowExit: (() => void) | undefined;
   #onClosed!: () => void;
@@ -113,6 +117,12 @@ export class Host {
     } finally {
       removal.end();
     }
+  }
+
+  /** False before the join. */
+  get hasLevel10(): boolean {
+    this.#hasLevel10 ||= this.handle.joining === undefined && hasLevel10(this.handle.facts.featureLevel);
+    return this.#hasLevel10;
   }
 
   get isCompressing(): boolean {

@@ -1,9 +1,9 @@
-/** `getMany`, `setMany` and `deleteMany`. Each key succeeds or fails independently. */
+/** `getMany`, `setMany` and `deleteMany`. A failed key doesn't stop the others. */
 
 import { requireIterable } from "../../config/options.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { removedIn } from "../../node/routing/removal.ts";
-import { Results } from "../encoding/results.ts";
+import { Results, requireComplete } from "../encoding/results.ts";
 import { type CallOptions, checkCall, isOne } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
 import { inChunks } from "./chunks.ts";
@@ -29,10 +29,10 @@ export async function getMany<V>(
     handle.logSlow("getMany", scope.key(all[0]!), durationMs);
   scope.counts.hits += found.size;
   scope.counts.misses += all.length - found.size;
-  return found;
+  return requireComplete(found, "getMany");
 }
 
-/** Like {@link getMany}, but doesn't count hits and misses. `rules` are by key. */
+/** Like {@link getMany}, but doesn't count hits and misses, nor reject for failed keys. `rules` are by key. */
 export async function readMany<V, N = never>(
   scope: Scope<V>,
   keys: Iterable<string>,
@@ -56,7 +56,7 @@ export async function setMany<V>(
   scope.put(options, "setMany");
   const all = [...entries];
   for (const entry of all) requireIterable(entry, "setMany", '[["user:1", value]]');
-  return await writeEach(scope.host, all, options, async ([key, value]) => {
+  return await writeEach(scope.host, "setMany", all, options, async ([key, value]) => {
     const encoded = scope.codec.encode(value);
     const bytes = scope.key(key);
     // The options are computed per entry, so that each gets its own jitter.
@@ -77,7 +77,7 @@ export async function deleteMany(
   };
   const existed = (results: Result): boolean => isOne(removedIn(results));
   return await scope.host.removing(call, (removal) =>
-    writeEach(scope.host, all(), call, ([key]) =>
+    writeEach(scope.host, "deleteMany", all(), call, ([key]) =>
       scope.execute(removal.requestOf(scope.deletion(key)), existed, call),
     ),
   );
@@ -85,6 +85,7 @@ export async function deleteMany(
 
 async function writeEach<Item extends readonly [string, ...unknown[]], T>(
   host: Host,
+  method: string,
   items: Iterable<Item>,
   call: CallOptions | undefined,
   one: (item: Item) => Promise<T>,
@@ -99,7 +100,7 @@ async function writeEach<Item extends readonly [string, ...unknown[]], T>(
       else results.errors.set(key, outcome.reason as Error);
     }
   });
-  return results;
+  return requireComplete(results, method, true);
 }
 
 /** Resolves when all reads have finished. Only remote reads allocate a promise, and they share frames. */

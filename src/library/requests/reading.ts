@@ -17,7 +17,7 @@ import { Type, typeOf } from "../../storage/extension.ts";
 import type { Span } from "../../storage/span.ts";
 import { isPacked } from "../encoding/codec.ts";
 import { type EntryRecord, metadataOf } from "../encoding/entry-record.ts";
-import { keySpan, requireKey } from "../encoding/keys.ts";
+import { keySpan } from "../encoding/keys.ts";
 import { Detail } from "../near/near-entry.ts";
 import type { PendingRead } from "../near/near-tracker.ts";
 import { type CallOptions, isOne } from "../options/calls.ts";
@@ -69,7 +69,7 @@ export function read<V, N = never>(
   }
   const own = call === undefined ? scope.readLocal(name) : notLocal;
   if (own !== notLocal) return own;
-  const request = getOf(keySpan(scope.prefix + requireKey(name)));
+  const request = getOf(keySpan(scope.fullKey(name)));
   const decode = (value: Result): V | undefined =>
     value === null ? undefined : codec.decode(value as Span, name);
   return rules.send?.(request, decode) ?? scope.execute(request, decode, call);

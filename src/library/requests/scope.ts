@@ -10,7 +10,8 @@ import {
 } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { selectorsOf } from "../../engine/keyspace/selectors.ts";
-import { hasMetadata, type Put, putOf } from "../../engine/operations/types/entries.ts";
+import { FindFlag, foundOf, hasMetadata, type Put, putOf } from "../../engine/operations/types/entries.ts";
+import { SetFlag } from "../../engine/operations/types/strings.ts";
 import { notLocal } from "../../node/routing/local-reads.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
@@ -22,6 +23,7 @@ import { type CallOptions, throwIfAborted, timeoutMsOf } from "../options/calls.
 import { putWith, type SetOptions } from "../options/entry-options.ts";
 import type { DefaultOptions } from "../options/load-options.ts";
 import type { Host } from "./host.ts";
+import { mayBeLock, mayBeLockSpan, refuseLock, sessionConflict } from "./reserved-keys.ts";
 import { recordRead } from "./running-factories.ts";
 import { send, sendFailingFast } from "./send.ts";
 
@@ -44,10 +46,18 @@ export interface NamespacePolicy {
   readonly failFast?: boolean;
 }
 
+/** What only adapters may set. Namespaces inherit it. */
+export interface AdapterPolicy {
+  /** The namespace is a session store's. Other scopes of the host are refused its keys. */
+  readonly holdsSessions?: boolean;
+  /** Its values can be loaded again, so they are evicted like those of `getOrSet`. */
+  readonly isLoaded?: boolean;
+}
+
 export interface ScopeOptions<V> {
   readonly codec: Codec<V>;
   readonly defaults?: DefaultOptions | undefined;
-  readonly policy?: NamespacePolicy;
+  readonly policy?: NamespacePolicy & AdapterPolicy;
   /** Prepended to every key. */
   readonly prefix?: string;
   /** The name in metrics and errors. Default: the prefix without its last separator. */
@@ -64,7 +74,7 @@ export class Scope<V> {
   readonly codec: Codec<V>;
   readonly defaults: DefaultOptions | undefined;
   readonly counts: NamespaceCounts;
-  readonly policy: NamespacePolicy;
+  readonly policy: NamespacePolicy & AdapterPolicy;
   readonly #sender: typeof sendFailingFast;
   #near: NearValues<V> | undefined;
 
@@ -96,8 +106,27 @@ export class Scope<V> {
 
   /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
   key(key: string): Buffer {
-    requireKey(key);
-    return keyBytes(this.prefix + key);
+    return keyBytes(this.fullKey(key));
+  }
+
+  /** The key with the prefix. Throws KEY_MISSING and KEY_INVALID. */
+  fullKey(key: string): string {
+    const full = this.prefix + requireKey(key);
+    this.refuseSessions(full);
+    return full;
+  }
+
+  /** The prefix of the session store that has this full key, unless this scope is such a store's. */
+  sessionPrefixOf(key: string): string | undefined {
+    if (this.policy.holdsSessions === true) return undefined;
+    for (const prefix of this.host.sessionPrefixes) if (key.startsWith(prefix)) return prefix;
+    return undefined;
+  }
+
+  /** Throws KEY_INVALID. */
+  refuseSessions(key: string): void {
+    const prefix = this.sessionPrefixOf(key);
+    if (prefix !== undefined) throw sessionConflict(prefix);
   }
 
   /** Builds the key's delete operation, and drops its local rate-limit counter, because a delete resets the limit. */
@@ -130,17 +159,18 @@ export class Scope<V> {
 
   /** Like `LocalReads.read`, but overtakes no write that is being compressed. Throws KEY_MISSING and KEY_INVALID. */
   readLocal(key: string): V | undefined | typeof notLocal {
-    requireKey(key);
-    const { codec, prefix } = this;
     const { ownReads } = this.host.handle;
     if (ownReads === undefined || this.host.isCompressing) return notLocal;
-    return ownReads.read(prefix + key, (value) => codec.decode(value, key));
+    const full = this.fullKey(key);
+    return mayBeLock(full) ? notLocal : ownReads.read(full, (value) => this.codec.decode(value, key));
   }
 
   /** Merges a write's options with the scope's defaults and policy. Throws OPTION_INVALID and TTL_INVALID. */
   put(options: SetOptions | undefined, method: string): Put {
     const put = putWith(options, this.defaults, method, this.host.runtime);
-    return this.policy.evict === false ? { ...put, isExempt: true } : put;
+    const { evict, isLoaded } = this.policy;
+    if (evict === false) return { ...put, isExempt: true };
+    return isLoaded === true ? { ...put, isLoaded } : put;
   }
 
   /** Wraps each call of the factory in a span if OpenTelemetry is set up. */
@@ -157,8 +187,33 @@ export class Scope<V> {
     return (context) => spans.during(`LOAD ${clusterName}`, attributes, async () => factory(context));
   }
 
-  /** Like {@link send}, but waits for any write of the request's key that is still being compressed. */
+  /** Like {@link executeUnchecked}, but rejects with KEY_INVALID if a lock has the request's key. */
   execute<T>(
+    request: Request,
+    decode: (result: Result) => T,
+    call?: CallOptions,
+    attemptMs?: number,
+  ): Promise<T> {
+    const key = request.keys[0];
+    if (key === undefined || !mayBeLockSpan(key))
+      return this.executeUnchecked(request, decode, call, attemptMs);
+    const checked = this.executeUnchecked(
+      operation(Code.find, [key], { flags: FindFlag.withoutValue }),
+      (result) => refuseLock(foundOf(result)),
+      call,
+      attemptMs,
+    );
+    const sent = this.host.unsent.after(
+      checked,
+      () => ({ answer: this.#sender(this.host, request, decode, call, attemptMs) }),
+      "unknown",
+    );
+    this.host.trackPendingWrite(key, sent);
+    return sent.then(({ answer }) => answer);
+  }
+
+  /** Like {@link send}, but waits for any write of the request's key that is still being compressed. */
+  executeUnchecked<T>(
     request: Request,
     decode: (result: Result) => T,
     call?: CallOptions,
@@ -183,9 +238,9 @@ export class Scope<V> {
     decode: (result: Result) => T,
     call?: CallOptions,
   ): Promise<T> {
-    const compressing = this.codec.compress(encoded);
-    if (compressing === undefined) return this.execute(writeOperationOf(key, encoded, put), decode, call);
     const span = spanOf(key);
+    const compressing = mayBeLockSpan(span) ? undefined : this.codec.compress(encoded);
+    if (compressing === undefined) return this.execute(writeOperationOf(key, encoded, put), decode, call);
     // An exiting process or an invalidation can't wait, and sends the value uncompressed.
     let stored = encoded;
     const compressed = compressing.then((smaller) => {
@@ -201,15 +256,9 @@ export class Scope<V> {
   }
 }
 
-/** Builds the write operation. A value with no options except a TTL uses the operations that every release supports. */
+/** Every value is dated, which tells `clear` that it is the library's. */
 function writeOperationOf(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): Operation {
-  const { expiry = 0, if: condition } = put;
-  if (flags === 0 && put.turn === undefined && !hasMetadata(put)) {
-    if (condition === undefined) return setOf(key, bytes, expiry);
-    if (typeof condition === "object" && "value" in condition) {
-      return operation(Code.compareAndSet, [key], { expiry, value: bytes, expected: condition.value });
-    }
-  }
-  if (flags === 0) return putOf(key, bytes, put);
-  return putOf(key, bytes, { ...put, flags: flags | (put.flags ?? 0), plainBytes });
+  if (flags === 0 && put.turn === undefined && put.if === undefined && !hasMetadata(put))
+    return setOf(key, bytes, put.expiry, SetFlag.dated);
+  return putOf(key, bytes, { ...put, flags: flags | (put.flags ?? 0), plainBytes, isDated: true });
 }

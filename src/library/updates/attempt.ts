@@ -1,5 +1,7 @@
 /** One attempt to update a key: a read, the callbacks of a batch of calls, and one conditional write. */
+import { isDeepStrictEqual } from "node:util";
 import { backoff } from "../../base/backoff.ts";
+import { RingcacheError } from "../../base/errors.ts";
 import { sleep, type Timer } from "../../base/runtime.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
@@ -56,6 +58,8 @@ export class Attempt<V> {
   #found: Found | undefined;
   /** The serialized value for the next callback. */
   #plain: Buffer | undefined;
+  /** The value that the latest callback was given. */
+  #argument: V | undefined;
   #written: Encoded | undefined;
 
   constructor(scope: Scope<V>, backing: Backing | undefined, queue: UpdateCall<V>[]) {
@@ -132,6 +136,7 @@ export class Attempt<V> {
       }
       try {
         const before = this.#plain && codec.decodeRetained(this.#plain, call.name);
+        this.#argument = before;
         const result = call.context.runInAsyncScope(call.next, undefined, before);
         if (!isPromise(result)) this.#accept(call, result);
         else if (calls.length === 1) return result;
@@ -149,8 +154,20 @@ export class Attempt<V> {
       this.#written = this.#scope.codec.encode(value);
       this.#plain = this.#written.bytes;
       call.isWriting = true;
+    } else if (this.#isArgumentModified(call.name)) {
+      const message =
+        "the callback of update modified its argument, but returned nothing: return the new value";
+      throw new RingcacheError("FIELD_INVALID", message);
     }
     this.#outcomes.set(call, { value });
+  }
+
+  #isArgumentModified(name: string): boolean {
+    if (typeof this.#argument !== "object") return false;
+    const { codec } = this.#scope;
+    if (isDeepStrictEqual(this.#argument, codec.decodeRetained(this.#plain!, name))) return false;
+    // Two invalid dates are never equal, but their bytes are.
+    return !codec.encode(this.#argument).bytes.equals(this.#plain!);
   }
 
   async #await(pending: PromiseLike<V | undefined>, onSlow: () => void): Promise<void> {

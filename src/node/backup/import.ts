@@ -200,6 +200,7 @@ export function writeOf(
     ...extension,
     expiry: expiryOf(endsAtMs, options),
     ...optionsOfFlags(flags),
+    isDated: extension.storedAtMs !== 0,
     ...(!replace && { if: "absent" }),
   });
 }

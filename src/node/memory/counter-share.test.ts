@@ -66,7 +66,7 @@ describe.each(["s3-fifo", "lru"] as const)("with eviction %s", (eviction) => {
   test("cached values evict no counter", async () => {
     const cache = (await start({ eviction })).cache();
     await allowed(cache);
-    await cache.update("rate-limit:3600000:client:0", () => 5);
+    await cache.update("rate-limit:3600000;1:client:0", () => 5);
     await store(cache, 3_000);
     expect([await allowed(cache), await cache.has("0")]).toEqual([0, false]);
   });
@@ -94,7 +94,7 @@ test("with eviction none, a flood of counters is refused and resets no limit", a
   const cache = (await start({ eviction: "none" })).cache();
   await allowed(cache);
   await expect(flood(cache)).rejects.toMatchObject({ code: "MEMORY_FULL" });
-  const keys = Array.from({ length: 50 }, (_, i) => `rate-limit:3600000:client:${i}`);
+  const keys = Array.from({ length: 50 }, (_, i) => `rate-limit:3600000;1:client:${i}`);
   expect((await cache.getMany(keys)).size).toBe(50);
 });
 
@@ -149,12 +149,12 @@ test("counters restored from a backup still limit their clients after a burst", 
   const { bytes } = decodeChunk(await source.nodes[0]!.exportPartition(0, undefined));
   await importImage(target.nodes[0]!, bytes, { nowMs: Date.now(), replace: false });
   const cache = target.cache();
-  expect([await cache.has("rate-limit:3600000:client:0"), cache.node.snapshot().exemptBytes]).toEqual([
+  expect([await cache.has("rate-limit:3600000;1:client:0"), cache.node.snapshot().exemptBytes]).toEqual([
     true,
     0,
   ]);
   await store(cache, 3_000);
-  expect([await cache.has("rate-limit:3600000:client:1"), await allowed(cache)]).toEqual([true, 0]);
+  expect([await cache.has("rate-limit:3600000;1:client:1"), await allowed(cache)]).toEqual([true, 0]);
 });
 
 test("the test cache protects counters, and frees them when they expire", async () => {

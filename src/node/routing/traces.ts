@@ -111,10 +111,12 @@ class OperationSpan {
   protected outcomeOf(result: Result): string {
     if (this.#isLoad && isLoaded(result))
       return loadedOf(result).found?.isStale === false ? "found" : "absent";
-    const own = this.#kind === Kind.delete && Array.isArray(result) ? result.at(-1) : result;
+    const writes = this.#kind === Kind.set || this.#kind === Kind.compareAndSet;
+    const isListed = Array.isArray(result) && (writes || this.#kind === Kind.delete);
+    const own = isListed ? result.at(writes ? 0 : -1) : result;
     const found = own !== null && own !== 0;
     if (this.#kind === Kind.run) return "done";
-    if (this.#kind === Kind.set || this.#kind === Kind.compareAndSet) return found ? "stored" : "not_stored";
+    if (writes) return found ? "stored" : "not_stored";
     return found ? "found" : "absent";
   }
 }

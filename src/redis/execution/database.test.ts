@@ -117,7 +117,7 @@ test("the library lists, watches and clears only database 0", async () => {
   const keys: string[] = [];
   for await (const key of cache.keys()) keys.push(key);
   expect(keys).toEqual(["{k}own"]);
-  await cache.clear();
+  await cache.clear({ all: true });
   expect((await changes.next()).value).toEqual({ type: "clear", prefix: "" });
   await changes.return!();
   expect([await zero.dbsize(), await one.get("k")]).toEqual([0, "1"]);

@@ -20,7 +20,7 @@ async function logIn(origin: string): Promise<{ cookie: string; key: string }> {
   const cookie = (await fetch(`${origin}/login`, { method: "POST" })).headers
     .getSetCookie()[0]!
     .split(";")[0]!;
-  return { cookie, key: `session:${/=(?:s%3A)?([^.]+)/.exec(cookie)![1]}` };
+  return { cookie, key: /=(?:s%3A)?([^.]+)/.exec(cookie)![1]! };
 }
 
 async function getPages(origin: string, count: number, cookie?: string): Promise<void> {
@@ -31,9 +31,14 @@ async function getPages(origin: string, count: number, cookie?: string): Promise
 }
 
 /** As if the user's last request was an hour ago. */
-const age = (app: RecipeProcess, key: string) => app.evaluate(`cache.touch("${key}", "23h")`);
+/** The cache's own methods refuse the keys of sessions. */
+const sessions =
+  'cache.namespace("session", { [Symbol.for("ringcache.adapterOption")]: { holdsSessions: true } })';
+const age = (app: RecipeProcess, key: string) => app.evaluate(`${sessions}.touch("${key}", "23h")`);
 const isRenewed = (app: RecipeProcess, key: string) =>
-  app.evaluate(`cache.entry("${key}").then(({ expiresAt }) => expiresAt - Date.now() > ${dayMs - 600_000})`);
+  app.evaluate(
+    `${sessions}.entry("${key}").then(({ expiresAt }) => expiresAt - Date.now() > ${dayMs - 600_000})`,
+  );
 
 test.each([
   ["Express", 3],
@@ -69,7 +74,7 @@ test.each([
       renewal: 1,
       afterRenewal: 1,
     });
-    expect((await app.keys()).filter((key) => !key.startsWith("session:"))).toEqual(["menu"]);
+    expect(await app.keys()).toEqual(["menu"]);
   },
 );
 

@@ -51,7 +51,6 @@ test.each<[string, unknown, number, RegExp?]>([
   ["a class instance", new OneMinute(), 1],
   ["inherited options", Object.create({ ttl: 60 }), 1],
   ["null", null, 10],
-  ["a value that holds no options", new Date(), 10, /not a Date; the argument is ignored/],
 ])("set and compareAndSet accept %s", async (key, options, minutes, warning) => {
   await cache.set(key, 0, options as never);
   await cache.set(key, 1, options as never);

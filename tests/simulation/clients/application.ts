@@ -7,6 +7,7 @@ import { RingcacheError } from "../../../src/base/errors.ts";
 import { sleep } from "../../../src/base/runtime.ts";
 import { invalidatedMax } from "../../../src/engine/keyspace/single-flight.ts";
 import type { Cache } from "../../../src/library/cache.ts";
+import { settledBatch } from "../../../src/library/encoding/results.ts";
 import type { LoadOptions } from "../../../src/library/options/load-options.ts";
 import { listedMax } from "../../../src/storage/tag-index.ts";
 import type { Judge, ReadStart, Row } from "../checks/app-judge.ts";
@@ -122,15 +123,17 @@ export class Application {
     const asked = [...rows].map((row) => judge.beginRead(row));
     const { tag } = asked[0]!.row;
     const same = asked.filter(({ row }) => row.tag === tag);
-    const values = await this.#cache.getOrSetMany(
-      same.map(({ row }) => row.name),
-      async ({ keys }) => {
-        const made = same
-          .filter(({ row }) => keys.includes(row.name))
-          .map(async (one) => [one.row.name, await this.#query(one, false)] as const);
-        return await Promise.all(made);
-      },
-      { tags: [tag], ttl: "400ms", retryAfter: "300ms" },
+    const values = await settledBatch(
+      this.#cache.getOrSetMany(
+        same.map(({ row }) => row.name),
+        async ({ keys }) => {
+          const made = same
+            .filter(({ row }) => keys.includes(row.name))
+            .map(async (one) => [one.row.name, await this.#query(one, false)] as const);
+          return await Promise.all(made);
+        },
+        { tags: [tag], ttl: "400ms", retryAfter: "300ms" },
+      ),
     );
     for (const one of same) judge.checkValue(one, values.get(one.row.name), mayFail(one.row));
   }

@@ -3,6 +3,7 @@
  * pauses and restarts of the whole cluster. No read may return an older value than an acknowledged one, and after each round
  * the database must catch up without a `flush`.
  */
+
 import { backedCache } from "../../../src/adapters/store.ts";
 import { RingcacheError } from "../../../src/base/errors.ts";
 import { sleep } from "../../../src/base/runtime.ts";
@@ -10,6 +11,7 @@ import { atomicBatchOf, everyPartition } from "../../../src/engine/keyspace/oper
 import { unrestorableTag } from "../../../src/engine/keyspace/unrestorable-tag.ts";
 import { clearAll } from "../../../src/engine/operations/databases.ts";
 import type { BackedCache } from "../../../src/library/backed/backed-cache.ts";
+import { settledBatch } from "../../../src/library/encoding/results.ts";
 import { isAtRest, livingMembers } from "../../../src/ring/partition-map/partition-map.ts";
 import { rejectedKey, SimDatabase, Track } from "../checks/backed-ledger.ts";
 import { Cluster, type ClusterNode, leaseMs } from "../cluster.ts";
@@ -196,7 +198,7 @@ export class BackedWorld {
     let value: number | undefined;
     if (this.#random.chance(0.8)) value = await cache.get(key);
     else {
-      const values = await cache.getMany([key, "missing"]);
+      const values = await settledBatch(cache.getMany([key, "missing"]));
       for (const error of values.errors.values()) throw error;
       value = values.get(key);
     }

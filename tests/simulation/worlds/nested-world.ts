@@ -3,9 +3,11 @@
  * them with one call, which reaches the row's owner late, while other owners may leave, crash or hand partitions over.
  * In every third seed, the cluster's first nested loads happen during the first removal.
  */
+
 import { RingcacheError } from "../../../src/base/errors.ts";
 import { sleep } from "../../../src/base/runtime.ts";
 import type { Cache } from "../../../src/library/cache.ts";
+import { settledBatch } from "../../../src/library/encoding/results.ts";
 import { isAtRest, livingMembers } from "../../../src/ring/partition-map/partition-map.ts";
 import { Cluster, type ClusterNode, requestDeadlineMs } from "../cluster.ts";
 import { Simulation } from "../fakes/sim-runtime.ts";
@@ -33,7 +35,7 @@ const removals: readonly ((cache: Cache<string>) => Promise<unknown>)[] = [
 ];
 
 async function deleteAll(cache: Cache<string>, keys: readonly string[]): Promise<void> {
-  for (const error of (await cache.deleteMany(keys)).errors.values()) throw error;
+  for (const error of (await settledBatch(cache.deleteMany(keys))).errors.values()) throw error;
 }
 
 const cacheOf = ({ library }: ClusterNode): Cache<string> => library!.namespace("app");
@@ -163,7 +165,9 @@ export class NestedWorld {
       return value;
     };
     if (random.chance(0.8)) return await cache.getOrSet(key, factory, options);
-    const values = await cache.getOrSetMany([key], async () => [[key, await factory()]], options);
+    const values = await settledBatch(
+      cache.getOrSetMany([key], async () => [[key, await factory()]], options),
+    );
     for (const error of values.errors.values()) throw error;
     return values.get(key)!;
   }

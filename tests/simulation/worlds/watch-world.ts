@@ -6,6 +6,7 @@
 
 import { sleep } from "../../../src/base/runtime.ts";
 import type { Cache } from "../../../src/library/cache.ts";
+import { settledBatch } from "../../../src/library/encoding/results.ts";
 import { incompletePartitions } from "../../../src/ring/partition-map/partition-map.ts";
 import { publishedMap } from "../checks/published-map.ts";
 import { Cluster, type ClusterNode } from "../cluster.ts";
@@ -128,7 +129,7 @@ class Reader {
     const found: string[] = [];
     let names = this.#names.filter((name) => !this.#known.has(name));
     while (names.length > 0 && this.#node.state === "up") {
-      const values = await this.#cache.getMany(names);
+      const values = await settledBatch(this.#cache.getMany(names));
       found.push(...values.keys());
       names = [...values.errors.keys()];
       if (names.length > 0) await sleep(this.#node.process.runtime, retryMs);

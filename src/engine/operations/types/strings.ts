@@ -4,6 +4,7 @@ import { Type } from "../../../storage/extension.ts";
 import { integerBytesMax, sumOf } from "../../../storage/integer.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import { At } from "../../arguments/fields.ts";
+import { datedBytes } from "../../keyspace/entry.ts";
 import { expiryAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { expiresAtMsMax, noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
@@ -14,7 +15,8 @@ import { addDecimals, decimalBytesMax } from "./decimal.ts";
 export type Execute = (space: Keyspace, operation: Operation) => Result;
 
 /** Conditions and options of {@link set}. */
-export const SetFlag = { ifAbsent: 1, ifPresent: 2, get: 4, keepExpiry: 8 } as const;
+/** `dated` is as `Put.isDated`, and can be combined only with `ifAbsent`. 0.9.0 ignores it. */
+export const SetFlag = { ifAbsent: 1, ifPresent: 2, get: 4, keepExpiry: 8, dated: 16 } as const;
 
 const notAnInteger: Result = { failure: "ERR value is not an integer or out of range" };
 const notAFloat: Result = { failure: "ERR value is not a valid float" };
@@ -41,6 +43,16 @@ export const set: Execute = (space, { keys, values, numbers, flags }) => {
   const value = values[At.set.value]!;
   if (flags === 0) {
     space.set(key, value, expiryAt(numbers[At.set.expiry]!, space.nowMs));
+    return ok;
+  }
+  if ((flags & SetFlag.dated) !== 0) {
+    if ((flags & SetFlag.ifAbsent) !== 0 && space.store.access.find(space.hash(key), key, space.nowMs) !== 0)
+      return null;
+    space.setFlagged(
+      key,
+      datedBytes(Math.floor(space.nowMs), value),
+      expiryAt(numbers[At.set.expiry]!, space.nowMs),
+    );
     return ok;
   }
   const before = space.peek(key);

@@ -1,0 +1,188 @@
+import { runInNewContext } from "node:vm";
+import fc from "fast-check";
+import { beforeAll, describe, expect, test } from "vitest";
+import { entryPoints } from "../../../tests/support/entry-points.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
+import type { Cache } from "../../index.ts";
+import { parseTyped, stringifyTyped } from "./typed-json.ts";
+
+const roundTrip = (value: unknown) => parseTyped(stringifyTyped(value));
+const { tree } = fc.letrec((tie) => ({
+  tree: fc.oneof(
+    { maxDepth: 4 },
+    fc.oneof(
+      fc.constantFrom(null, true, Number.NaN, Infinity, -Infinity),
+      fc.string({ unit: "binary" }),
+      fc.integer(),
+      fc.bigInt(),
+      fc.date({ noInvalidDate: false }),
+      fc.uint8Array({ maxLength: 1_100, size: "max" }).map((bytes) => Buffer.from(bytes)),
+      fc.uint8Array(),
+      fc.float32Array(),
+      fc.bigInt64Array().map(({ buffer }) => buffer),
+    ),
+    fc.array(fc.option(tie("tree"), { nil: undefined })),
+    fc.dictionary(fc.constantFrom("a", "b", "2", "1", "__proto__", "toJSON", "then", ""), tie("tree"), {
+      noNullPrototype: true,
+    }),
+    fc.array(fc.tuple(fc.oneof(fc.integer(), fc.bigInt()), tie("tree"))).map((pairs) => new Map(pairs)),
+    fc.array(tie("tree"), { maxLength: 3 }).map((items) => new Set(items)),
+  ),
+}));
+
+test("any tree of supported values comes back equal, and its text is JSON", () => {
+  const property = fc.property(tree, (value) => {
+    expect(() => JSON.parse(stringifyTyped(value))).not.toThrow();
+    expect(roundTrip(value)).toStrictEqual(value);
+  });
+  fc.assert(property, { numRuns: 300 });
+});
+
+test("plain values have the text of JSON.stringify, and any JSON is read as JSON.parse reads it", () => {
+  const property = fc.property(
+    fc.jsonValue(),
+    fc.constantFrom("", "\n", " \t", "\t".repeat(40)),
+    (value, tail) => {
+      const text = JSON.stringify(value);
+      expect([stringifyTyped(value), parseTyped(text + tail)]).toEqual([text, JSON.parse(text)]);
+    },
+  );
+  fc.assert(property);
+});
+
+test("format 1 of the type list", () => {
+  const text = stringifyTyped([new Date(0), 1, { gone: undefined, id: 5n }, Buffer.of(7), Number.NaN]);
+  expect(text.replaceAll(" ", "0").replaceAll("\t", "1")).toBe(
+    '["1970-01-01T00:00:00.000Z",1,{"id":"5"},{"type":"Buffer","data":[7]},null]0101011010101110011' +
+      "11011001110001",
+  );
+});
+
+test("positions are right after omitted fields, toJSON, holes and many plain values", () => {
+  class Row {
+    method = () => 1;
+    at = new Date(1);
+  }
+  const given = [
+    { toJSON: () => undefined },
+    { a: undefined, b: { toJSON: () => ({ n: 1n }) } },
+    new Row(),
+    new Array(1),
+  ];
+  const padding = new Array(5_000).fill("x");
+  expect(roundTrip([...given, padding, new Date(2)])).toStrictEqual([
+    ...[undefined, { b: { n: 1n } }, { at: new Date(1) }, [undefined]],
+    ...[padding, new Date(2)],
+  ]);
+});
+
+test("values of another realm come back in this one, and the given value is unchanged", () => {
+  const given = runInNewContext("({ at: new Date(0), map: new Map([[1, new Set([Uint8Array.of(1)])]]) })");
+  expect(roundTrip(given)).toStrictEqual({
+    at: new Date(0),
+    map: new Map([[1, new Set([Uint8Array.of(1)])]]),
+  });
+  expect(given.at.getTime()).toBe(0);
+});
+
+const circular: unknown[] = [];
+circular.push({ circular });
+test.each<[string, unknown]>([
+  ["a promise, which needs await", Promise.resolve()],
+  [
+    "a promise, which needs await",
+    new (class {
+      // biome-ignore lint/suspicious/noThenProperty: it stands for a query builder.
+      then() {}
+    })(),
+  ],
+  ["a function", () => 1],
+  ["Symbol", Symbol()],
+  ["a RegExp", /a/],
+  ["Error", new Error("a")],
+  ["a WeakMap", new WeakMap()],
+  ["a Response", new Response("a")],
+  ["a Map Iterator", new Map().values()],
+  ["circular", circular],
+])("%s is refused at any depth", (message, value) => {
+  for (const given of [value, { field: value }, [value], new Map([[1, value]])])
+    expect(() => stringifyTyped(given)).toThrow(message);
+});
+
+const row = () => ({
+  ...{ id: 2n ** 60n, at: new Date(5), avatar: Buffer.from("a".repeat(2_000)), score: Number.NaN },
+  ...{ roles: new Set(["admin"]), prices: new Map([["eur", 1]]) },
+});
+
+describe.each(entryPoints)("$name", ({ cluster }) => {
+  const { open } = cluster();
+  let one: Cache;
+  let other: Cache;
+  beforeAll(async () => {
+    [one, other] = [await open(), await open({ near: { maxMemory: "1mb" } })];
+  });
+
+  test.each([{}, { compress: { aboveBytes: 0 } }])(
+    "every read returns the types of a loaded row, with %j",
+    async (options) => {
+      const [loader, reader] = [one, other].map((cache) =>
+        cache.namespace(JSON.stringify(options), options),
+      ) as [Cache, Cache];
+      const seen = await Promise.all([loader, loader, reader].map((cache) => cache.getOrSet("row", row)));
+      for (let i = 0; i < 5; i++) seen.push((await reader.get("row"))!, (await loader.get("row"))!);
+      const others = [
+        (await reader.entry("row"))!.value,
+        (await reader.getMany(["row"])).get("row"),
+        (await reader.entries().next()).value![1],
+        await reader.update("row", (value) => value),
+        await reader.pull("row"),
+      ];
+      for (const value of [...seen, ...others]) expect(value).toStrictEqual(row());
+    },
+  );
+
+  const custom = {
+    encode: (value: unknown) => Buffer.from(JSON.stringify(value)),
+    decode: (bytes: Buffer) => JSON.parse(`${bytes}`),
+  };
+  test.each(["json", "structured", custom] as const)(
+    "the caller that ran the factory gets what later ones get, with %j",
+    async (serializer) => {
+      class User {
+        name = "Alice";
+      }
+      const cache = one.namespace(`class ${serializer}`, { serializer });
+      const load = async () => [
+        await cache.getOrSet("one", () => new User()),
+        (await cache.getOrSetMany(["many"], () => [["many", new User()]])).get("many"),
+      ];
+      for (const value of [...(await load()), ...(await load())])
+        expect(value).toStrictEqual({ name: "Alice" });
+    },
+  );
+
+  test("a promise without await isn't stored", async () => {
+    await expect(one.set("promise", Promise.resolve(1))).rejects.toMatchObject({ code: "FIELD_INVALID" });
+    expect(await one.has("promise")).toBe(false);
+  });
+});
+
+test("a Redis client reads a typed value as JSON, and its copy keeps the types", async ({
+  onTestFinished,
+}) => {
+  const cluster = await MemoryCluster.start({ partitions: 1 }, 1);
+  onTestFinished(() => cluster.close());
+  const [redis, cache] = [cluster.client(), cluster.cache()];
+  await cache.setMany([
+    ["row", row()],
+    ["plain", { a: 1 }],
+  ]);
+  const text = (await redis.get("row"))!;
+  expect(JSON.parse(text)).toMatchObject({
+    id: `${2n ** 60n}`,
+    at: "1970-01-01T00:00:00.005Z",
+    roles: ["admin"],
+  });
+  await redis.set("copy", text);
+  expect([await cache.get("copy"), await redis.get("plain")]).toStrictEqual([row(), '{"a":1}']);
+});

@@ -1,0 +1,83 @@
+/** Loaded values are evicted before the state that shares their memory. Nothing here is exempt from eviction. */
+import { promisify } from "node:util";
+import { Redlock } from "@sesamecare-oss/redlock";
+import { RedisStore } from "connect-redis";
+import { Redis } from "ioredis";
+import { createClient } from "redis";
+import { describe, expect, onTestFinished, test } from "vitest";
+import type { Cache } from "../../src/index.ts";
+import { entryPoints } from "../support/entry-points.ts";
+
+const mb = 1024 ** 2;
+const ids = Array.from({ length: 300 }, (_, i) => `${i}`);
+
+/** Each page is read three times, so that the policy prefers it to entries that were only written. */
+async function loadPages(cache: Cache, megabytes: number, pageBytes: number): Promise<void> {
+  const page = "x".repeat(pageBytes);
+  for (let batch = 0; batch < megabytes; batch++) {
+    const keys = Array.from({ length: mb / pageBytes }, (_, i) => `page:${pageBytes}:${batch}:${i}`);
+    for (const _ of [1, 2, 3]) await Promise.all(keys.map((key) => cache.getOrSet(key, () => page)));
+  }
+}
+
+async function megabytesOf(cache: Cache, prefix: string): Promise<number> {
+  let sizeBytes = 0;
+  for await (const [, value] of cache.entries({ prefix })) sizeBytes += (value as string).length;
+  return sizeBytes / mb;
+}
+
+const { cluster } = entryPoints.find(({ name }) => name === "sharedCache")!;
+const options = { maxMemory: "16mb", partitions: 32, near: false, redis: true } as object;
+
+describe("with Redis libraries", () => {
+  const { open } = cluster();
+
+  test("pages and clear cost no session or lock, and pages no counter, cart or idempotency key", async () => {
+    const first = await open(options);
+    await loadPages(first, 8, 2_000);
+    await Promise.all(
+      ids.flatMap((id) => [
+        first.increment(`count:${id}`),
+        first.update(`cart:${id}`, () => ["book"]),
+        first.set(`request:${id}`, true, { if: "absent", ttl: "1d" }),
+      ]),
+    );
+    // These members get the entries through a replica sync.
+    const [cache] = [await open(options), await open(options)];
+    await first.close();
+    const url = await cache.redisUrl();
+    const [redis, client] = [new Redis(url), await createClient({ url }).connect()];
+    onTestFinished(() => void [redis.disconnect(), client.destroy()]);
+    const store = new RedisStore({ client });
+    const redlock = new Redlock([redis], { retryCount: 0 });
+    await Promise.all(ids.map((id) => promisify(store.set.bind(store))(id, { cookie: {} } as never)));
+    await Promise.all(ids.map((id) => redlock.acquire([`redlock:${id}`], 600_000)));
+    await redis.rpush("{jobs}:waiting", ...new Array(1_000).fill("j".repeat(1_000)));
+    const present = (prefixes: string[]) =>
+      Promise.all(prefixes.map((one) => redis.exists(ids.map((id) => one + id))));
+
+    await loadPages(cache, 24, 2_000);
+    await loadPages(cache, 48, 100_000);
+    expect(await megabytesOf(cache, "page:")).toBeLessThan(16);
+    expect(await present(["count:", "cart:", "request:"])).toEqual([300, 300, 300]);
+    await cache.clear();
+    expect(await megabytesOf(cache, "page:")).toBe(0);
+    expect([await present(["sess:", "redlock:"]), await redis.llen("{jobs}:waiting")]).toEqual([
+      [300, 300],
+      1_000,
+    ]);
+  });
+});
+
+describe("with more state than memory", () => {
+  const { open } = cluster();
+
+  test("loaded values keep half of what is stored", async () => {
+    const cache = await open(options);
+    await loadPages(cache, 20, 4_000);
+    for (let batch = 0; batch < 30; batch++)
+      await cache.setMany(ids.map((id) => [`state:${batch}:${id}`, "s".repeat(4_000)]));
+    const [pages, state] = [await megabytesOf(cache, "page:"), await megabytesOf(cache, "state:")];
+    expect(pages / (pages + state)).toBeCloseTo(0.5, 1);
+  });
+});
