@@ -1,6 +1,7 @@
 /** Describes requests of the library and the HTTP API for the slow log. */
 
 import { atomicBatchCode, Code, type Request } from "../engine/keyspace/operation.ts";
+import { SetFlag } from "../engine/operations/types/strings.ts";
 import { withoutWindow } from "../engine/operations/windows.ts";
 import { clearingDatabaseOf, shownKey } from "../storage/databases.ts";
 import type { Span } from "../storage/span.ts";
@@ -27,7 +28,10 @@ const names: ReadonlyMap<number, string> = new Map<number, string>([
   [Code.exists, "has"],
 ]);
 
-const nameOf = ({ code }: Request): string => names.get(code) ?? "";
+function nameOf(request: Request): string {
+  const createsCounter = request.code === Code.set && request.flags === (SetFlag.ifAbsent | SetFlag.dated);
+  return names.get(createsCounter ? Code.add : request.code) ?? "";
+}
 
 export function slowOperationOf(given: Request, via: Via): SlowOperation {
   const request = withoutWindow(given);
