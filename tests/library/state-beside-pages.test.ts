@@ -12,10 +12,15 @@ const mb = 1024 ** 2;
 const ids = Array.from({ length: 300 }, (_, i) => `${i}`);
 
 /** Each page is read three times, so that the policy prefers it to entries that were only written. */
-async function loadPages(cache: Cache, megabytes: number, pageBytes: number): Promise<void> {
+async function loadPages(
+  cache: Cache,
+  megabytes: number,
+  pageBytes: number,
+  name = `${pageBytes}`,
+): Promise<void> {
   const page = "x".repeat(pageBytes);
   for (let batch = 0; batch < megabytes; batch++) {
-    const keys = Array.from({ length: mb / pageBytes }, (_, i) => `page:${pageBytes}:${batch}:${i}`);
+    const keys = Array.from({ length: mb / pageBytes }, (_, i) => `page:${name}:${batch}:${i}`);
     for (const _ of [1, 2, 3]) await Promise.all(keys.map((key) => cache.getOrSet(key, () => page)));
   }
 }
@@ -74,10 +79,23 @@ describe("with more state than memory", () => {
 
   test("loaded values keep half of what is stored", async () => {
     const cache = await open(options);
-    await loadPages(cache, 20, 4_000);
-    for (let batch = 0; batch < 30; batch++)
-      await cache.setMany(ids.map((id) => [`state:${batch}:${id}`, "s".repeat(4_000)]));
+    for (let batch = 0; batch < 20; batch++) {
+      await cache.setMany(Array.from({ length: 600 }, (_, i) => [`state:${batch}:${i}`, "s".repeat(4_000)]));
+      await loadPages(cache, 1, 4_000, `${batch}`);
+    }
     const [pages, state] = [await megabytesOf(cache, "page:"), await megabytesOf(cache, "state:")];
     expect(pages / (pages + state)).toBeCloseTo(0.5, 1);
+  });
+});
+
+describe("with all state in one partition", () => {
+  const { open } = cluster();
+
+  test("the other owner's loaded values give way", async () => {
+    const [cache] = [await open(options), await open(options)];
+    const keys = Array.from({ length: 1_200 }, (_, i) => `{cart}:${i}`);
+    await cache.setMany(keys.map((key) => [key, "s".repeat(4_000)]));
+    await loadPages(cache, 40, 4_000);
+    expect((await cache.getMany(keys)).size).toBe(keys.length);
   });
 });

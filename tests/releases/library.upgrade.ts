@@ -82,6 +82,24 @@ test("invalidations reach the near caches of both releases, and entries taken ov
   expect(await count(client)).toBe(1);
 });
 
+test("the last release reads typed values as JSON, and a mixed cluster clears the values of both", async () => {
+  const { old, member, oldClient, client } = await mixedCluster();
+  const row = "{ at: new Date(0), hash: Buffer.of(1), score: NaN }";
+  await member.run(`await Promise.all(${list}.map((key) => cache.set(key, ${row})))`);
+  const read = `return Promise.all(${list}.map((key) => cache.get(key)))`;
+  const json = { at: "1970-01-01T00:00:00.000Z", hash: { type: "Buffer", data: [1] }, score: null };
+  expect(await oldClient.run(read)).toEqual(each(json));
+  expect(
+    await client.run(`return Promise.all(${list}.map(async (key) => (await cache.get(key)).at.getTime()))`),
+  ).toEqual(each(0));
+  await old.run(`await cache.set("old", 1); await cache.lock("job", { ttl: "1h" })`);
+  await member.run(
+    `await Promise.all(${list}.map((key) => cache.increment("count " + key))); await cache.clear()`,
+  );
+  expect(await old.run("return (await cache.keys().next()).done")).toBe(true);
+  expect(await client.run('return (await cache.lock("job", { ttl: "1h" })) === undefined')).toBe(true);
+});
+
 test("contended updates in both releases all count, and each continues the other's backed cache", async () => {
   const { old, client, all } = await mixedCluster();
   const addTen = `

@@ -48,9 +48,10 @@ const exemptNoticeEveryMs = 200;
 const requestBytes = 7;
 /**
  * Flags in a request's first byte that say which of the sender's resources is full. The bytes to evict follow or, with
- * `counters`, the bytes of counters that each partition may keep.
+ * `counters`, the bytes of counters that each partition may keep. With `ofLoaded`, which 0.9.0 ignores, only loaded values
+ * may be evicted.
  */
-const Full = { memory: 1, disk: 2, exempt: 4, counters: 8, unsaved: 16 } as const;
+const Full = { memory: 1, disk: 2, exempt: 4, counters: 8, unsaved: 16, ofLoaded: 32 } as const;
 
 export interface PressureOptions {
   readonly peers: Peers;
@@ -75,6 +76,8 @@ export class MemoryPressure {
   #choice: Choice | undefined;
   /** Whether this node's own partitions use enough of its memory that they must evict. */
   #mustEvictOwn = true;
+  /** The nodes for which only loaded values are evicted, because they have the most of those. This node is undefined. */
+  readonly #fullOfLoaded = new Set<string | undefined>();
   /**
    * By incarnation: the bytes that a peer has asked this node to evict and, below, until when its memory
    * counts as full.
@@ -211,10 +214,14 @@ export class MemoryPressure {
     const { memory } = stores;
     const tooMuchBytes = memory.costBytes - memory.shortFromBytes;
     if (tooMuchBytes <= 0) return;
+    const own = Array.from(partitions.all(), ({ data }) => data.store);
+    const copies = [...replicas()];
+    const ofLoaded = isMostlyLoaded([...own, ...copies.map(({ store }) => store)]);
+    this.#noteLoaded(undefined, ofLoaded);
     const held = new Map<string, Held>();
-    for (const { data } of partitions.all()) add(held, "", data.store);
-    for (const { store, owner } of replicas()) {
-      add(held, owner?.incarnation ?? "unknown", store);
+    for (const store of own) add(held, "", store, ofLoaded);
+    for (const { store, owner } of copies) {
+      add(held, owner?.incarnation ?? "unknown", store, ofLoaded);
       // Entries that the owner has already evicted may only need compaction to free their memory.
       store.compact(candidatesPerTick >> 3);
     }
@@ -234,7 +241,11 @@ export class MemoryPressure {
       const askedBytes = allOver > 0 ? Math.ceil((tooMuchBytes * overBytes) / allOver) : 0;
       if (incarnation === "") this.#evict(candidatesPerTick, askedBytes, undefined);
       else if (askedBytes > 0 || (isFull && !evicts))
-        this.#sendRequest(incarnation, askedBytes, isFull ? Full.memory : 0);
+        this.#sendRequest(
+          incarnation,
+          askedBytes,
+          (isFull ? Full.memory : 0) | (ofLoaded ? Full.ofLoaded : 0),
+        );
     }
   }
 
@@ -256,22 +267,29 @@ export class MemoryPressure {
     if ((full & Full.disk) !== 0) this.#recordFull(this.#diskFullUntilMs, from, true);
     else if ((full & Full.exempt) !== 0) this.#recordFull(this.#exemptFullUntilMs, from, true);
     else if ((full & Full.counters) !== 0) this.#counters?.trim(sizeBytes, from.incarnation);
-    else this.#relieve(from, sizeBytes, (full & Full.memory) !== 0);
+    else this.#relieve(from, sizeBytes, full);
   }
 
-  #relieve(from: PeerIdentity, sizeBytes: number, isFull: boolean): void {
+  #relieve(from: PeerIdentity, sizeBytes: number, full: number): void {
     // If the peer is full and evicting here won't help, writes that replicate to it must be refused, whatever
     // this node's policy is.
     if (this.#options.stores.eviction === "none" || sizeBytes === 0) {
-      this.#recordFull(this.#fullUntilMs, from, isFull);
+      this.#recordFull(this.#fullUntilMs, from, (full & Full.memory) !== 0);
       return;
     }
     // Replace the previous request instead of adding to it: the new figure includes evictions that haven't
     // reached the peer yet.
     this.#requestedBytes.set(from.incarnation, sizeBytes);
+    this.#noteLoaded(from.incarnation, (full & Full.ofLoaded) !== 0);
     if (this.#working) return;
     this.#working = true;
-    this.#serveRequests();
+    // After a pause of this node, several requests arrive together.
+    this.#options.runtime.soon(() => this.#serveRequests());
+  }
+
+  #noteLoaded(incarnation: string | undefined, isFullOfLoaded: boolean): void {
+    if (isFullOfLoaded) this.#fullOfLoaded.add(incarnation);
+    else this.#fullOfLoaded.delete(incarnation);
   }
 
   #recordFull(fullUntilMs: Map<string, number>, { incarnation }: PeerIdentity, isFull: boolean): void {
@@ -284,8 +302,10 @@ export class MemoryPressure {
   #serveRequests(): void {
     for (const [incarnation, sizeBytes] of this.#requestedBytes) {
       const freedBytes = this.#evict(candidatesPerTick, sizeBytes, incarnation);
-      if (freedBytes === 0 || freedBytes >= sizeBytes) this.#requestedBytes.delete(incarnation);
-      else this.#requestedBytes.set(incarnation, sizeBytes - freedBytes);
+      if (freedBytes === 0 || freedBytes >= sizeBytes) {
+        this.#requestedBytes.delete(incarnation);
+        this.#fullOfLoaded.delete(incarnation);
+      } else this.#requestedBytes.set(incarnation, sizeBytes - freedBytes);
     }
     if (this.#requestedBytes.size === 0 || this.#closed) this.#working = false;
     else this.#options.runtime.after(1, () => this.#serveRequests());
@@ -322,25 +342,30 @@ export class MemoryPressure {
 
   /** Chooses between loaded values and other entries, and then the partition that has the most of them. */
   #choose(incarnation: string | undefined, skipped?: readonly OwnedPartition[]): Choice | undefined {
-    const eligible: OwnedPartition[] = [];
-    let [loadedBytes, evictableBytes] = [0, 0];
-    for (const owned of this.#options.partitions.all()) {
-      if (incarnation !== undefined && !owned.streams.some(({ to }) => to.incarnation === incarnation))
-        continue;
-      loadedBytes += owned.data.store.loadedBytes;
-      evictableBytes += owned.data.store.evictableBytes;
-      if (mayEvict(owned) && skipped?.includes(owned) !== true) eligible.push(owned);
-    }
-    const ofLoaded = evictsLoaded(loadedBytes, evictableBytes);
+    const eligible = [...this.#options.partitions.all()].filter(
+      ({ streams }) => incarnation === undefined || streams.some(({ to }) => to.incarnation === incarnation),
+    );
+    const ofLoaded =
+      this.#fullOfLoaded.has(incarnation) || isMostlyLoaded(eligible.map(({ data }) => data.store));
     let largest: OwnedPartition | undefined;
     let most = 0;
     for (const owned of eligible) {
       const sizeBytes = bytesOf(owned, ofLoaded);
-      if (sizeBytes > most) [largest, most] = [owned, sizeBytes];
+      if (sizeBytes > most && mayEvict(owned) && skipped?.includes(owned) !== true)
+        [largest, most] = [owned, sizeBytes];
     }
     const untilBytes = most * (1 - sharePerChoice);
     return largest && { owned: largest, ofLoaded, candidatesLeft: candidatesPerChoice, untilBytes };
   }
+}
+
+function isMostlyLoaded(stores: readonly PartitionStore[]): boolean {
+  let [loadedBytes, evictableBytes] = [0, 0];
+  for (const store of stores) {
+    loadedBytes += store.loadedBytes;
+    evictableBytes += store.evictableBytes;
+  }
+  return evictsLoaded(loadedBytes, evictableBytes);
 }
 
 /** The size of the partition's loaded values, or of its other evictable entries. */
@@ -373,20 +398,21 @@ function isExhausted({ owned, ofLoaded, candidatesLeft, untilBytes }: Choice): b
 
 /** The memory that one owner's partitions use on this node. */
 interface Held {
-  /** Excludes `exemptBytes`, the exempt entries and counters, which the owner's policy can't evict. */
+  /** Excludes `exemptBytes`, the entries that the owner must not evict now. */
   bytes: number;
   exemptBytes: number;
   count: number;
   overBytes: number;
 }
 
-function add(held: Map<string, Held>, owner: string, store: PartitionStore): void {
+function add(held: Map<string, Held>, owner: string, store: PartitionStore, ofLoaded: boolean): void {
   const one = held.get(owner) ?? { bytes: 0, exemptBytes: 0, count: 0, overBytes: 0 };
   const { allocatedBytes } = store;
-  const bytes =
-    store.exemptBytes + store.counterBytes === 0
-      ? allocatedBytes
-      : (allocatedBytes * store.evictableBytes) / store.liveBytes;
+  const evictableBytes = ofLoaded ? store.loadedBytes : store.evictableBytes;
+  const isAllEvictable = ofLoaded
+    ? evictableBytes === store.liveBytes
+    : store.exemptBytes + store.counterBytes === 0;
+  const bytes = isAllEvictable ? allocatedBytes : (allocatedBytes * evictableBytes) / store.liveBytes;
   one.bytes += bytes;
   one.exemptBytes += allocatedBytes - bytes;
   one.count++;
