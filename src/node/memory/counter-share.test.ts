@@ -6,6 +6,7 @@ import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { type Cache, type CreateCacheOptions, createCache, Embedded } from "../../index.ts";
+import { settledBatch } from "../../library/encoding/results.ts";
 import { createTestCache } from "../../testing.ts";
 import { decodeChunk } from "../backup/chunk.ts";
 import { importImage } from "../backup/import.ts";
@@ -49,7 +50,9 @@ async function allowed(cache: Cache, prefix = "client", count = 50): Promise<num
 async function store(cache: Cache, count: number, value = page): Promise<number> {
   let stored = 0;
   for (let i = 0; i < count; i += 10)
-    stored += (await cache.setMany(Array.from({ length: 10 }, (_, j) => [`${i + j}`, value] as const))).size;
+    stored += (
+      await settledBatch(cache.setMany(Array.from({ length: 10 }, (_, j) => [`${i + j}`, value] as const)))
+    ).size;
   return stored;
 }
 
