@@ -106,7 +106,7 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: { app: ringcache }
-        # Replicas need pods in at least two zones.
+        # Surviving the loss of a zone needs pods in at least two.
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
@@ -127,11 +127,10 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: RINGCACHE_ADVERTISE
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            # Without zones, replicas prefer a pod on another machine.
+            # With one zone or none, replicas prefer a pod on another machine.
             - name: RINGCACHE_MACHINE
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             # Available from Kubernetes 1.35. On older versions, nodes have no zone.
-            # Remove this in a single-zone cluster: with all pods in one zone there are no replicas.
             - name: RINGCACHE_ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             - { name: RINGCACHE_NATS, value: "nats://nats:4222" }

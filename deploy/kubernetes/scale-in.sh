@@ -38,7 +38,7 @@ status_has() {
 }
 
 # Prints why the pods that remain at $target can't hold every partition with its replicas, or nothing if they can.
-# Each line of the input is one JSON object up to its first nested one. No replica is placed in its owner's zone.
+# Each line of the input is one JSON object up to its first nested one.
 obstacle() {
   printf '%s\n' "$status" | tr '{' '\n' | awk -v name="$name" -v target="$target" '
     function field(key,  value) {
@@ -57,23 +57,18 @@ obstacle() {
       exit
     }
     /"members":\[/ { backups = field("backups") + 0; eviction = field("eviction") }
-    /"peer":/ && /"dead":""/ && /"leaving":false/ && remains(field("id")) { pods++; in_zone[field("zone")]++; zone_of[field("id")] = field("zone") }
+    /"peer":/ && /"dead":""/ && /"leaving":false/ && remains(field("id")) { pods++; if (!in_zone[field("zone")]++) zones++; zone_of[field("id")] = field("zone") }
     /"memory_max_bytes":/ { used += field("memory_bytes"); if (remains(sampled)) limit[sampled] = field("memory_max_bytes") }
     match($0, /"[^"]*":$/) { sampled = substr($0, RSTART + 1, RLENGTH - 3) }
     END {
       if (pods <= backups) { print "--backups " backups " needs at least " backups + 1 " pods"; exit }
-      for (zone in in_zone) {
-        if (zone == "" || pods - in_zone[zone] >= backups) continue
-        print "--backups " backups " needs as many pods outside zone " zone ", but " pods - in_zone[zone] " would remain"
-        exit
-      }
       if (eviction != "none") exit
       for (id in limit) { room += limit[id]; zone_room[zone_of[id]] += limit[id] }
       require("entries and replicas take", used, room)
       if (backups == 0) exit
       # Every partition has a copy outside each zone, and all copies but one outside each pod.
       copy = used / (backups + 1)
-      for (zone in zone_room) if (zone != "") require("the copies outside zone " zone " take", copy, room - zone_room[zone])
+      for (zone in zone_room) if (zones > 1 && zone != "") require("the copies outside zone " zone " take", copy, room - zone_room[zone])
       for (id in limit) require("the copies outside " id " take", copy * backups, room - limit[id])
     }'
 }
@@ -111,7 +106,7 @@ await_settled "$@"
 while [ "$replicas" -gt "$target" ]; do
   # A node with a disk hands nothing over on SIGTERM.
   if status_has '"disk":true' && status_has '"copies":{"1":'; then
-    fail "Some partitions have only one copy (--backups 0, or all pods in one zone). Stopped at $replicas pods."
+    fail "Some partitions have only one copy (--backups 0). Stopped at $replicas pods."
   fi
   why=$(obstacle)
   if [ -n "$why" ] && [ "${ALLOW_FEWER_COPIES:-}" != true ]; then

@@ -35,10 +35,10 @@ export interface NodeConfig {
    * available nodes. The coordinator's value wins.
    */
   readonly backups: number;
-  /** Failure zone, or empty. A replica is never placed in its owner's zone. */
+  /** Failure zone, or empty. Replicas are placed outside their owner's zone if possible. */
   readonly zone: string;
   /**
-   * Name of the host machine. Without zones, replicas are placed on a different machine than their owner if
+   * Name of the host machine. With one zone or none, replicas are placed on a different machine than their owner if
    * possible. Empty or absent: `advertiseHost` identifies the machine.
    */
   readonly machine?: string;

@@ -260,7 +260,7 @@ export class ClusterView {
     // The first map that a node sees of an existing cluster is not a change, so it produces no events.
     const isFounder = map.epoch === 1 && map.members.some(({ id }) => id === ring.nodeId);
     const isFirst = previous.epoch === 0 && !isFounder;
-    // With too few nodes or zones no replica counts as missing, but nothing has been restored either.
+    // With too few nodes no replica counts as missing, but nothing has been restored either.
     const strength = redundancyEvents(underReplicated, this.#underReplicated).filter(
       ({ kind }) =>
         kind !== "restored" || map.assignments.every((assignment) => assignment.replicas.length >= backups),

@@ -58,7 +58,7 @@ export interface RingDiagnostics {
 }
 
 export function ringDiagnostics(services: RingServices, held: HeldPartitions, hooks: Hooks): RingDiagnostics {
-  const { membership, replicaCapacity, settingsComparison, store } = services.base;
+  const { membership, settingsComparison, store } = services.base;
   const { coordinator, succession } = services.admission;
   const { clocks } = services.health.heartbeats;
   const addresses = services.addressProblems();
@@ -92,7 +92,7 @@ export function ringDiagnostics(services: RingServices, held: HeldPartitions, ho
       ...succession.warnings,
       ...differences.map(describeDifference),
       ...(services.restoreWaitsFor === "" ? [] : [`${id}: ${services.restoreWaitsFor}`]),
-      ...replicaCapacity.warnings,
+      ...services.replicaWarnings(),
       ...clocks.warnings(id),
       ...hooks.warnings(id),
     ],

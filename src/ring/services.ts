@@ -116,12 +116,19 @@ export class RingServices extends EventEmitter<ServiceEvents> {
     return [...this.health.crashDetector.suspicions(), ...refusals];
   }
 
+  /** Replicas that can't be placed don't count as missing. A single node is a valid deployment without them. */
+  replicaWarnings(): string[] {
+    const { backups, role } = this.#environment.config;
+    const members = this.base.membership.living().length;
+    if (role === "client" || members < 2 || members > backups) return [];
+    return [`partitions have too few replicas, because --backups ${backups} needs ${backups + 1} members`];
+  }
+
   #connectMembership(): void {
-    const { membership, replicaCapacity, settingsComparison } = this.base;
+    const { membership, settingsComparison } = this.base;
     const { coordinator, offer, succession } = this.admission;
     membership.on("members", () => {
       settingsComparison.compare(membership.reports());
-      replicaCapacity.update(membership.living());
       succession.candidacy.reviewRefusals();
       coordinator.membersChanged();
       this.#findStranded();

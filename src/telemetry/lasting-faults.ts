@@ -150,7 +150,6 @@ export const lastingFaults: Partial<Record<LogEvent, LastingFault>> = {
   "peer-unknown": { code: "RINGCACHE_CLUSTER", ...loggedEachMinute },
   "clocks-differ": { code: "RINGCACHE_CLUSTER", endsWith: "clocks-differ" },
   removed: { code: "RINGCACHE_CLUSTER" },
-  "single-zone": { code: "RINGCACHE_CLUSTER" },
   "settings-differ": { code: "RINGCACHE_CLUSTER", endsWith: "settings-agree" },
   "settings-refused": { code: "RINGCACHE_CLUSTER" },
   "store-disconnected": { ...store, endsWith: "store-reconnected" },

@@ -386,11 +386,6 @@ export const logEvents = {
     fields: {},
     meaning: "The coordination store accepts this node's writes again.",
   },
-  "single-zone": {
-    level: "warn",
-    fields: { zone: "the zone" },
-    meaning: "All members are in one named zone, so no partition has a replica.",
-  },
   "settings-differ": {
     level: "warn",
     fields: { setting: "the option", values: "values by member" },

@@ -194,7 +194,7 @@ test("backup and restore count a single entry in the singular", async () => {
   expect(restored.stdout).toMatch(/^1 entry was restored in /);
   const status = await run("status", "--url", urlOf(node));
   expect(status.stdout).toMatch(
-    /^copies +1 of 2: 1 partition\nneed replicas +1 partition, but there are too few nodes or zones$/m,
+    /^copies +1 of 2: 1 partition\nneed replicas +1 partition, but there are too few nodes$/m,
   );
   expect(status.code).toBe(0);
 });

@@ -16,7 +16,7 @@ replicas: 3
 nats: nats://nats:4222
 # Replicas per partition, and therefore the number of nodes that may be down at once.
 backups: 1
-# Keep replicas out of their owner's zone. Set it to false in a single-zone cluster, which would otherwise have no replicas.
+# Keep replicas out of their owner's zone, if there is another.
 zoneAware: true
 
 # Memory for entries. The container needs at least 1.1 times this, plus a quarter of it for buffers, plus 200 MB.

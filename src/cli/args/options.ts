@@ -555,7 +555,7 @@ export const options = {
     default: "",
     commands: node,
     description:
-      "Failure zone, such as a rack or data centre. A replica is never placed in its owner's zone. " +
+      "Failure zone, such as a rack or data centre. Replicas are placed outside their owner's zone where possible. " +
       "Set it on all nodes or none, because nodes without a zone are exempt. `ringcache status` warns of a mismatch.",
   }),
   machine: option({
@@ -563,7 +563,7 @@ export const options = {
     default: "",
     commands: node,
     description:
-      "Name of the host machine. Without zones, replicas are placed on a different machine than their owner where possible. " +
+      "Name of the host machine. With one zone or none, replicas are placed on a different machine than their owner where possible. " +
       "Default: the advertised address. Set it in containers that have addresses of their own.",
   }),
   "max-memory": option({

@@ -1,7 +1,6 @@
 import { counted } from "../../base/counted.ts";
 import { keepAlive, sleep } from "../../base/runtime.ts";
 import type { StatusReport } from "../../reports/report.ts";
-import { canHoldReplicas } from "../../ring/membership/replica-capacity.ts";
 import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, printResult, requestJson, UnreachableError } from "../client/client.ts";
 import { Members } from "../client/members.ts";
@@ -95,8 +94,8 @@ class Drain {
       `${node} has left: ${what}.\n`,
     );
     const remaining = first.members.filter(({ id, dead, leaving }) => id !== node && dead === "" && !leaving);
-    if (!canHoldReplicas(remaining, first.backups)) {
-      const why = `the remaining nodes or zones are too few for --backups ${first.backups}`;
+    if (remaining.length > 0 && remaining.length <= first.backups) {
+      const why = `the remaining nodes are too few for --backups ${first.backups}`;
       await this.#context.err(`ringcache: warning: replicas are missing, because ${why}.\n`);
     }
     return 0;

@@ -56,7 +56,7 @@ function describeBalanced(report: StatusReport): string {
   const nodes = members.filter(({ dead }) => dead === "").length;
   const placed = `${counted(partitions, "partition")} on ${counted(nodes, "node")}`;
   const missing = missingCopies(report);
-  if (missing !== "") return `Balanced: ${placed}. ${missing}, because there are too few nodes or zones.`;
+  if (missing !== "") return `Balanced: ${placed}. ${missing}, because there are too few nodes.`;
   return `Balanced${report.backups === 0 ? ", without replicas" : " and fully replicated"}: ${placed}.`;
 }
 

@@ -303,8 +303,8 @@ The cluster runs two releases. You can upgrade the remaining nodes or roll back.
 });
 
 test.each([
-  [{ 1: 64 }, 0, "64 partitions, but there are too few nodes or zones"],
-  [{ 1: 64 }, 4, "64 partitions, but there are too few nodes or zones"],
+  [{ 1: 64 }, 0, "64 partitions, but there are too few nodes"],
+  [{ 1: 64 }, 4, "64 partitions, but there are too few nodes"],
   [{ 2: 64 }, 0, "0 partitions"],
 ])(
   "the partitions that need replicas agree with the copies %j, of which %i are planned",

@@ -208,7 +208,7 @@ function formatCopies({ backups, copies }: StatusReport): string {
 /** Includes the partitions whose replicas no member can take, which don't make the cluster degraded. */
 function formatLacking(report: StatusReport): string {
   const [planned, short] = [report.under_replicated_partitions, shortOfCopies(report)];
-  return short > planned ? `${partitions(short)}, but there are too few nodes or zones` : partitions(planned);
+  return short > planned ? `${partitions(short)}, but there are too few nodes` : partitions(planned);
 }
 
 /** The summary line for persisted copies, omitted if no node has a disk. */

@@ -1,17 +1,13 @@
-/** Groups members that fail together: by zone, or by machine if no member names a zone, and by process. */
+/** Groups members that fail together: by zone, or by machine if there is only one zone, and by process. */
 import { hasDisk } from "../partition-map/disks.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
-
-export function hasNamedZones(members: readonly Member[]): boolean {
-  return members.some((member) => member.zone !== "");
-}
 
 /**
  * Each member's failure domain, as a number below twice the member count. If only other members name a zone, a member
  * is alone in its domain.
  */
 export function domainsOf(members: readonly Member[]): Int32Array {
-  const byZone = hasNamedZones(members);
+  const byZone = new Set(members.flatMap(({ zone, leaving }) => (leaving ? [] : zone))).size > 1;
   return numbered(members.map((member) => (byZone ? member.zone : (aboutOf(member).machine ?? member.host))));
 }
 

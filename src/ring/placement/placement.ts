@@ -3,17 +3,16 @@
  * little, and then balances the replica counts through chains of exchanges.
  *
  * A partition gets the configured number of replicas, or as many as there are eligible members. Eligible members aren't
- * leaving, aren't the owner, and aren't in the owner's named zone. Replicas are spread over as many zones as possible,
- * and a member without a zone counts as its own zone. A member that the owner can't reach is used only if there are too
- * few others.
+ * leaving and aren't the owner. Replicas are spread over as many zones as possible, and stay in the owner's zone only if
+ * there are too few members elsewhere. A member without a zone counts as its own zone. A member that the owner can't
+ * reach is used only if there are too few others.
  *
- * If no member names a zone, each machine counts as one, but only as a preference: members on the owner's machine are
- * used if there are too few elsewhere. If there is only one machine, each process counts as a zone in the same way.
+ * If there is only one zone, each machine counts as one. If there is only one machine, each process does.
  *
  * Members in the owner's process come last, whatever their zone or machine. They only fill the places that all others
  * together can't, so a partition survives the end of any one process.
  *
- * Replica counts differ by at most one if no zones are named, and all or none share a machine and a process. Otherwise,
+ * Replica counts differ by at most one if there is one zone, and all or none share a machine and a process. Otherwise,
  * no member has two more replicas than another that could take one of them. With one replica per partition, chains of
  * exchanges never conflict, so the result is as even as the zones allow (least sum of squares). A placement that
  * already satisfies this isn't changed. The search is bounded, and the next plan continues an unfinished one.
@@ -24,7 +23,7 @@
 
 import type { Member } from "../partition-map/partition-map.ts";
 import { noMember } from "./balance.ts";
-import { domainsOf, hasNamedZones, processesOf } from "./failure-domains.ts";
+import { domainsOf, processesOf } from "./failure-domains.ts";
 import { Hosted } from "./hosted.ts";
 import type { Room } from "./room.ts";
 import { weightsOf } from "./shares.ts";
@@ -37,7 +36,7 @@ const firstProbesMax = 32;
 const effortMax = 4_000_000;
 
 /** Candidates for a replica, best first. A rank is used only if those before it have too few members. */
-const Rank = { elsewhere: 0, sameMachine: 1, unreachable: 2, sameProcess: 3 } as const;
+const Rank = { elsewhere: 0, sameZone: 1, unreachable: 2, sameProcess: 3 } as const;
 
 /** Members are identified by their index in `members`. The other arrays have one element per partition. */
 export interface PlacementInput {
@@ -101,10 +100,9 @@ class Placement {
     this.#input = input;
     this.#count = count;
     this.#staying = members.map((member) => !member.leaving);
-    const isZoned = hasNamedZones(members);
     const domains = domainsOf(members);
     const processes = processesOf(members);
-    this.#zone = isZoned || new Set(domains).size > 1 ? domains : (processes ?? domains);
+    this.#zone = new Set(domains).size > 1 ? domains : (processes ?? domains);
     this.#zonesMatter = replicaCount > 1 && new Set(this.#zone).size < count;
     this.#mayHold = new Uint8Array(count * count);
     this.#size = new Int32Array(count);
@@ -112,7 +110,7 @@ class Placement {
     this.#load = new Int32Array(count);
     this.#from = new Int32Array(count);
     this.#at = new Int32Array(count);
-    this.#findHolders(replicaCount, isZoned, processes);
+    this.#findHolders(replicaCount, processes);
     this.wanted = input.wanted.map((wanted, partition) =>
       this.#isValidPlacement(partition, wanted) ? wanted : this.#replicasToKeep(partition, wanted),
     );
@@ -135,7 +133,7 @@ class Placement {
    * Computes which members may hold each owner's replicas. The loops allocate nothing, because they visit every pair of
    * members, which is a million pairs for a thousand members.
    */
-  #findHolders(replicaCount: number, isZoned: boolean, processes: Int32Array | undefined): void {
+  #findHolders(replicaCount: number, processes: Int32Array | undefined): void {
     const { areSeparated } = this.#input;
     const count = this.#count;
     const zone = this.#zone;
@@ -144,12 +142,11 @@ class Placement {
     const rankOf = (target: number, i: number): number => {
       if (processes !== undefined && processes[i] === processes[target]) return Rank.sameProcess;
       if (areSeparated?.(target, i) === true) return Rank.unreachable;
-      return zone[i] === zone[target] ? Rank.sameMachine : Rank.elsewhere;
+      return zone[i] === zone[target] ? Rank.sameZone : Rank.elsewhere;
     };
     /** Per zone, the target for which it was last counted. */
     const countedFor = new Int32Array(2 * count).fill(noMember);
     for (let target = 0; target < count; target++) {
-      const own = zone[target];
       let holders = 0;
       let zones = 0;
       for (let rank: number = Rank.elsewhere; rank <= Rank.sameProcess && holders < replicaCount; rank++) {
@@ -157,8 +154,7 @@ class Placement {
         const first = rank === Rank.sameProcess ? target : 0;
         for (let at = first; at < first + count; at++) {
           const i = at % count;
-          if (!staying[i] || i === target || (isZoned && zone[i] === own) || rank !== rankOf(target, i))
-            continue;
+          if (!staying[i] || i === target || rank !== rankOf(target, i)) continue;
           if (rank >= Rank.unreachable && holders >= replicaCount) break;
           mayHold[target * count + i] = 1;
           holders++;

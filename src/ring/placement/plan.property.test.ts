@@ -260,7 +260,9 @@ function checkWanted(assignments: readonly Assignment[], view: View, replicaCoun
   const byId = new Map(view.staying.map((m) => [m.id, m]));
   const eligibleFor = (owner: string): Member[] => {
     const { zone } = byId.get(owner)!;
-    return view.staying.filter((m) => m.id !== owner && (zone === "" || m.zone !== zone));
+    const others = view.staying.filter((m) => m.id !== owner);
+    const elsewhere = others.filter((m) => zone === "" || m.zone !== zone);
+    return elsewhere.length >= replicaCount ? elsewhere : others;
   };
   for (const assignment of assignments) {
     const owner = finalOwner(assignment);

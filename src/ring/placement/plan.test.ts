@@ -386,9 +386,19 @@ describe("replica placement", () => {
     expect(only).toEqual(assignment("n0", { replicas: ["n1", "n2"], wanted: ["n1", "n3"] }));
   });
 
-  test("plans no replicas if all members are in one zone", () => {
-    const of = members("a", "b").map((m) => ({ ...m, zone: "x" }));
-    expect(plan(emptyMap(2), of, { replicaCount: 1 })!.assignments.map((r) => r.wanted)).toEqual([[], []]);
+  test("spreads replicas over the machines if all members are in one zone", () => {
+    const of = ["h1", "h1", "h2", "h2"].map((host, i) => member(`n${i}`, { host, zone: "x" }));
+    const host = new Map(of.map((m) => [m.id, m.host]));
+    for (const r of plan(emptyMap(8), of, { replicaCount: 1 })!.assignments)
+      expect([r.owner, ...r.wanted].map((id) => host.get(id)).sort()).toEqual(["h1", "h2"]);
+  });
+
+  test("adds a replica in the owner's zone if the other zones have too few members", () => {
+    const of = ["x", "x", "x", "y"].map((zone, i) => member(`n${i}`, { zone }));
+    for (const r of plan(emptyMap(8), of, { replicaCount: 2 })!.assignments) {
+      expect(new Set(r.wanted).size).toBe(2);
+      expect([r.owner, ...r.wanted]).toContain("n3");
+    }
   });
 
   test("is as even as zones of different sizes allow", () => {

@@ -8,7 +8,6 @@ import { isCertified } from "../decisions/compatibility.ts";
 import { StoreHealth } from "../health/store-health.ts";
 import { KnownPeers } from "../membership/known-peers.ts";
 import { Membership } from "../membership/membership.ts";
-import { ReplicaCapacityCheck } from "../membership/replica-capacity.ts";
 import { SettingsComparison, sharedSettings } from "../membership/shared-settings.ts";
 import type { HeldPartitions } from "../ownership/held-partitions.ts";
 import type { RingDisk } from "../partition-map/disks.ts";
@@ -42,13 +41,12 @@ export interface BaseServices {
   readonly mapStore: MapStore;
   readonly membership: Membership;
   readonly knownPeers: KnownPeers;
-  readonly replicaCapacity: ReplicaCapacityCheck;
   readonly settingsComparison: SettingsComparison;
 }
 
 export function createBaseServices(environment: Environment): BaseServices {
   const { bucket, config, coordination, hasOnOwn, log, members, peers, runtime, self } = environment;
-  const { backups, heartbeatMs, leaseMs, partitions, role } = config;
+  const { heartbeatMs, leaseMs, partitions, role } = config;
   const isClient = role === "client";
   const settings = sharedSettings(config, coordination.applicationSchema, hasOnOwn);
   const store = new StoreHealth(coordination, log);
@@ -79,7 +77,6 @@ export function createBaseServices(environment: Environment): BaseServices {
     find: (id) => membership.view.get(id)?.record ?? memberOf(mapStore.map, id),
     isCertified: () => isCertified(mapStore.map, self.id),
   });
-  const replicaCapacity = new ReplicaCapacityCheck(isClient ? 0 : backups, log);
   const settingsComparison = new SettingsComparison(log, isClient ? { id: self.id, settings } : undefined);
-  return { store, mapStore, membership, knownPeers, replicaCapacity, settingsComparison };
+  return { store, mapStore, membership, knownPeers, settingsComparison };
 }

@@ -35,21 +35,30 @@ async function atRest(nodes: readonly NodeProcess[]): Promise<StatusReport> {
   );
 }
 
-test("replicas are placed only outside their owner's zone", async () => {
+test("with all nodes in one zone, a kill loses nothing", async () => {
+  const nodes = await Promise.all([1, 2, 3].map((i) => start(`node-${i}`, "a")));
+  expect(await atRest(nodes)).toMatchObject({ warnings: [] });
+  const keys = Array.from({ length: 90 }, (_, i) => `key:${i}`);
+  for (const key of keys) expect((await nodes[0]!.http.set(key, "v")).status).toBe(200);
+  await nodes[2]!.kill();
+  for (const key of keys) expect((await nodes[0]!.http.get(key)).status).toBe(200);
+});
+
+test("replicas leave their owner's zone when there is another", async () => {
   const one = await start("node-1", "a");
   expect((await atRest([one])).copies).toEqual({ 1: 64 });
   for (let i = 0; i < 200; i++) expect((await one.http.set(`key:${i}`, "v")).status).toBe(200);
 
-  // A second node in the same zone takes half of the partitions, but no replicas.
+  // A second node in the same zone takes half of the partitions, and the replicas of the others.
   const two = await start("node-2", "a");
   const together = await eventually(
     () => atRest([one, two]),
-    ({ copies }) => copies[1] === 64,
-    "no surplus replica remains",
+    ({ copies }) => copies[2] === 64,
+    "every partition has two copies",
   );
   expect(together.members.map(({ zone, backups }) => [zone, backups])).toEqual([
-    ["a", 0],
-    ["a", 0],
+    ["a", 32],
+    ["a", 32],
   ]);
 
   const three = await start("node-3", "b");

@@ -62,18 +62,14 @@ test.each(["ringcache.yaml", "application.yaml"])(
 );
 
 test.each([
-  ["replicas=3", true],
-  ["zoneAware=false,options.zone=a,tls=cert,storage=,imagePullSecrets={a}", true],
-  ["backups=0,options.backups=1", true],
-  ["zoneAware=false", false],
-  ["options.zone=", false],
-  ["backups=0", false],
-  ["options.backups=0", false],
-])("the chart with %s creates its pods, and warns of a single zone: %s", async (settings, warns) => {
+  "replicas=3",
+  "zoneAware=false,options.zone=a,tls=cert,storage=,imagePullSecrets={a}",
+  "backups=0,options.backups=1",
+  "options.zone=",
+])("the chart with %s creates its pods", async (settings) => {
   const namespace = await createNamespace();
-  const output = await helm("install", namespace, settings);
+  await helm("install", namespace, settings);
   await expectPods(namespace, 3);
-  expect(output.includes("NO replicas"), output).toBe(warns);
 });
 
 test("helm upgrade changes the memory and the number of pods, but not the storage", async () => {

@@ -127,12 +127,10 @@ test("scale-in.sh stops no pod on bad arguments, or if a pod has the only copy o
   expect(pods.map((pod) => pod.isRunning)).toEqual([true, true]);
 });
 
-test("scale-in.sh refuses to remove the only pod of the second zone; drain and rebalance report the missing replicas", async () => {
-  const pods = [...(await scaleOut(0, 2, "--zone", "a")), ...(await scaleOut(2, 3, "--zone", "b"))];
+test("scale-in.sh refuses to remove a pod that the replicas need; drain and rebalance report the missing ones", async () => {
+  const pods = await scaleOut(0, 3, "--zone", "a", "--backups", "2");
   for (const key of keys) await entry(key, { method: "PUT", body: key });
-  expect(await run(script, "cache", "2")).toEqual(
-    refusal("needs as many pods outside zone a, but 0 would remain"),
-  );
+  expect(await run(script, "cache", "2")).toEqual(refusal("--backups 2 needs at least 3 pods"));
   expect(pods.map((pod) => pod.isRunning)).toEqual([true, true, true]);
 
   execFileSync(join(folder, "ringcache"), ["user", "add", "ops", "admin", "--users", join(folder, "users")], {
@@ -146,16 +144,20 @@ test("scale-in.sh refuses to remove the only pod of the second zone; drain and r
     stderr: expect.stringContaining("replicas are missing"),
   });
   expect((await asAdmin("rebalance", pods[0]!)).stdout).toBe(
-    "Balanced: 16 partitions on 2 nodes. 16 partitions have fewer than 2 copies, because there are too few nodes or zones.\n",
+    "Balanced: 16 partitions on 2 nodes. 16 partitions have fewer than 3 copies, because there are too few nodes.\n",
   );
   // Running it again must not report success either.
   writeFileSync(join(folder, "replicas"), "2");
-  expect(await run(script, "cache", "2")).toEqual(refusal("only 1 of 2 copies"));
+  expect(await run(script, "cache", "2")).toEqual(refusal("only 2 of 3 copies"));
   for (const key of keys) expect(await entry(key)).toBe(key);
 });
 
 test.each([
-  { where: "in the cluster", zones: ["", "", ""], refused: "replicas take \\d+ MB, but 16 MB would remain" },
+  {
+    where: "in the cluster",
+    zones: ["a", "a", "a"],
+    refused: "replicas take \\d+ MB, but 16 MB would remain",
+  },
   {
     where: "in one zone",
     zones: ["a", "b", "a", "b"],
@@ -164,7 +166,7 @@ test.each([
 ])("scale-in.sh refuses if entries that can't be evicted wouldn't fit $where", async ({ zones, refused }) => {
   const pods = [];
   for (const [i, zone] of zones.entries()) {
-    const options = ["--eviction", "none", "--max-memory", "8mb", ...(zone === "" ? [] : ["--zone", zone])];
+    const options = ["--eviction", "none", "--max-memory", "8mb", "--zone", zone];
     pods.push(...(await scaleOut(i, i + 1, ...options)));
   }
   // With its replica, this fills about 70% of three pods.

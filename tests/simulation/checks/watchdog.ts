@@ -411,17 +411,19 @@ export class Watchdog {
     const areEqual = new Set(limits).size === 1;
     // Members that have refused partitions get fewer than their shares.
     const haveRoom = map.members.every((member) => aboutOf(member).refused === undefined);
-    const domains = new Set(map.members.map(({ id, zone }) => zone || id)).size;
+    const zones = new Set(map.members.map(({ zone }) => zone)).size > 1;
+    const domains = new Set(map.members.map(({ id, zone }) => (zones && zone) || id)).size;
     // With fewer failure domains than copies, the domains own equal parts whatever their memory.
     const isProportional = haveRoom && (areEqual || domains > this.#cluster.replicaCount);
     if (isProportional && !isInProportion(owned, limits))
       return `unbalanced owners: ${owned} for memory limits ${limits}`;
-    const zones = map.members.some((member) => member.zone !== "");
     for (const [partition, { owner, replicas }] of map.assignments.entries()) {
       const { zone } = memberOf(map, owner)!;
-      const others = map.members.filter((member) => member.id !== owner && !sameZone(member.zone, zone));
-      const expected = Math.min(this.#cluster.replicaCount, others.length);
-      if (replicas.length !== expected || replicas.some((id) => sameZone(memberOf(map, id)!.zone, zone))) {
+      const elsewhere = map.members.filter((member) => member.id !== owner && !sameZone(member.zone, zone));
+      const expected = Math.min(this.#cluster.replicaCount, map.members.length - 1);
+      const outside = replicas.filter((id) => elsewhere.some((member) => member.id === id)).length;
+      const outsideMin = elsewhere.length >= expected ? expected : Math.min(elsewhere.length, 1);
+      if (replicas.length !== expected || outside < outsideMin) {
         return `partition ${partition} of ${owner} has replicas ${replicas}, expected ${expected}`;
       }
     }

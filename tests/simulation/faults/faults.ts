@@ -190,11 +190,6 @@ export class Faults {
     // the last.
     if (this.#options.careful && this.#health.isTorn)
       return "the cluster is split, and this node may hold the only current data";
-    // It may be the last node outside an owner's zone, in which case the partition is planned with one
-    // replica fewer.
-    if (this.#options.careful && this.#cluster.hasZones && this.#health.hasFailures) {
-      return "the others may all be in one zone";
-    }
     this.#cluster.leave(node).catch((error: unknown) => {
       this.#options.violation("leave", `${node.id} failed to leave: ${String(error)}`);
     });

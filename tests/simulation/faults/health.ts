@@ -339,16 +339,6 @@ export class Health {
     // A failing owner may have dropped a surplus replica with a map update that is still in flight.
     const ownerStays = this.#isHealthyMember(assignment.owner) && !ids.includes(assignment.owner);
     const certain = ownerStays ? named : assignment.replicas.filter((id) => assignment.wanted.includes(id));
-    return certain.some((id) => !ids.includes(id) && this.#isHealthyMember(id) && !this.#mayBeDropped(id));
-  }
-
-  /**
-   * A leaving replica may be the only node outside its owner's zone. The owner then drops it and continues
-   * with one replica fewer.
-   */
-  #mayBeDropped(id: string): boolean {
-    return (
-      this.#cluster.hasZones && this.#cluster.nodes.some((node) => node.id === id && node.state === "leaving")
-    );
+    return certain.some((id) => !ids.includes(id) && this.#isHealthyMember(id));
   }
 }

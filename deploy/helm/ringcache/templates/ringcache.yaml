@@ -107,7 +107,7 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: { app: {{ .Release.Name }} }
-        # Replicas need pods in at least two zones.
+        # Surviving the loss of a zone needs pods in at least two.
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
