@@ -1,6 +1,7 @@
 /** A node that several caches of one process share. It starts on first use, and leaves when the process ends. */
 import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { isMainThread } from "node:worker_threads";
 import { RingcacheError } from "../base/errors.ts";
 import { machineName } from "../base/machine.ts";
 import { type Runtime, systemRuntime } from "../base/runtime.ts";
@@ -47,7 +48,7 @@ export class SharedNode {
   readonly #key: readonly unknown[];
   /** Set if this worker thread's node is a client of the main thread's. */
   #mainNode: MainThreadNode | undefined;
-  /** The member that such a worker runs once the main thread has closed its own. */
+  /** The member that such a worker runs if the main thread has closed its own, or doesn't start it. */
   #successor: SharedNode | undefined;
   #caches = 0;
   #awaitsServer = false;
@@ -70,12 +71,16 @@ export class SharedNode {
       storeOf(options) instanceof Embedded || onOwn !== undefined || onRelease !== undefined;
     // Only the thread's program has a Redis server, but it can run on this thread too.
     const isDirect = needsThisThread && options.redis !== true;
+    const { role, node, data } = options;
+    const mainNode =
+      needsThisThread || role === "client" ? undefined : new MainThreadNode([...key, node, data?.dir]);
     const activity = isInTestContext() ? new TestFileActivity() : undefined;
     const runtime = activity?.runtime ?? systemRuntime;
     this.#host = new Host(
-      isDirect ? this.#directNode(runtime) : this.#threadNode(runtime, needsThisThread),
+      isDirect ? this.#directNode(runtime) : this.#threadNode(runtime, needsThisThread, mainNode),
       true,
     );
+    mainNode?.opened(() => this.start(), this.closed);
     if (activity !== undefined) this.#followTestFile(activity);
     // Register before the node starts, because even the cache's first call may come from an `exit` listener.
     if (outlivesProcess(options)) this.#host.followExit();
@@ -203,20 +208,19 @@ export class SharedNode {
     });
   }
 
-  #threadNode(runtime: Runtime, needsThisThread: boolean): ThreadNode {
+  #threadNode(runtime: Runtime, needsThisThread: boolean, mainNode: MainThreadNode | undefined): ThreadNode {
     const { log: _, near: nearOptions, redis: __, ...options } = this.#options;
     const config = checkedConfigOf(withNodeId(this.#options));
     const log = loggerOf(this.#options);
     const near = nearOptions === undefined && !needsThisThread ? defaultNear : nearConfigOf(nearOptions);
     const redis = this.#redis;
     const isLogged = this.#options.log !== undefined;
-    const { role, node, data } = options;
-    const mainNode = needsThisThread ? undefined : new MainThreadNode([...this.#key, node, data?.dir]);
+    const { role } = options;
     const trace = (): void => void findSpans(log).then((spans) => (handle.spans ??= spans));
     const takeRole = (): void => {
-      if (role !== "client") mainNode?.announce(this.closed);
+      mainNode?.started(this.closed);
       // The requests of Redis clients bypass `needsMember`.
-      if (role === undefined && redis === undefined && mainNode?.isRunning) this.#mainNode = mainNode;
+      if (role === undefined && redis === undefined && mainNode?.is("open")) this.#mainNode = mainNode;
       if (this.#takeRole !== undefined && role === undefined && this.#mainNode === undefined)
         handle.replaceThread();
     };
@@ -229,7 +233,13 @@ export class SharedNode {
       },
       startThread: (listener, isFallback) => {
         const own = this.#mainNode === undefined && !this.#isProvisional ? options : asClient(options);
-        const setup = { options: withNodeId(own), near: near?.consistency, redis, isLogged };
+        const setup = {
+          options: withNodeId(own),
+          near: near?.consistency,
+          redis,
+          isLogged,
+          isWorker: !isMainThread,
+        };
         return startThread(
           { ...setup, isTraced: hasTracer() },
           listener,
@@ -244,7 +254,7 @@ export class SharedNode {
         if (this.#isProvisional) this.#takeRole = takeRole;
         else takeRole();
       },
-      needsMember: () => this.#succeedMainNode(),
+      needsMember: (isOverdue) => this.#succeedMainNode(isOverdue),
       provisional: this.#provisional && {
         hasMembers: this.#provisional.hasMembers,
         settle: () => this.#settle(),
@@ -255,9 +265,13 @@ export class SharedNode {
     return handle;
   }
 
-  /** Runs on demand, because an idle worker such as a logger's must not become a member while its process ends. */
-  #succeedMainNode(): void {
-    if (this.#mainNode?.isRunning !== false || this.#successor !== undefined || this.isClosing) return;
+  /**
+   * Runs on demand, because an idle worker such as a logger's must not become a member while its process ends. If the
+   * join is overdue and the main thread's node hasn't started, that thread may be blocked until this one answers it.
+   */
+  #succeedMainNode(isOverdue: boolean): void {
+    if (this.#mainNode?.is(isOverdue ? "running" : "open") !== false) return;
+    if (this.#successor !== undefined || this.isClosing) return;
     this.#successor = new SharedNode(
       { ...this.#options, role: "member", near: false },
       this.#key,

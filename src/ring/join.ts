@@ -4,6 +4,7 @@
  */
 
 import { networkInterfaces } from "node:os";
+import { isMainThread } from "node:worker_threads";
 import { processId } from "../base/machine.ts";
 import { type Reword, rewordError, rewordFor } from "../base/option-names.ts";
 import { type Runtime, systemRuntime } from "../base/runtime.ts";
@@ -69,6 +70,8 @@ export async function startMembership<T>(
 }
 
 interface MembershipSetup extends Pick<StoreOptions, "credentials"> {
+  /** Whether the node ends with a worker thread of the application. Default: whether this thread is a worker. */
+  readonly isWorker?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -76,7 +79,7 @@ interface MembershipSetup extends Pick<StoreOptions, "credentials"> {
 export async function openMembership(
   options: MemberOptions,
   storage: Partial<StorageConfig> = {},
-  { signal, credentials }: MembershipSetup = {},
+  { signal, credentials, isWorker = !isMainThread }: MembershipSetup = {},
 ): Promise<Omit<OpenMembership, "reword">> {
   const asked = configOf(options, storage);
   const store = storeOf(options);
@@ -115,7 +118,7 @@ export async function openMembership(
     const config = { ...asked, ...found, node };
     return {
       config,
-      about: { ...thisRelease, process: processId() },
+      about: { ...thisRelease, process: processId(), ...(isWorker && { isWorker }) },
       coordination,
       runtime,
       transport,

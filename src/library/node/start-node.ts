@@ -37,6 +37,8 @@ export interface StartSetup {
   /** Replaces the transport that the options select. */
   readonly transport?: Transport;
   readonly credentials?: CredentialSource | undefined;
+  /** See `MembershipSetup`. */
+  readonly isWorker?: boolean;
 }
 
 /** Prepares a node that joins in the background. Throws OPTION_INVALID. */
@@ -79,7 +81,7 @@ function nodeOfFolder(dir: string): Promise<string | undefined> {
 /** Like `startMembership`, and reports progress to the attempt. */
 export async function withMembership(
   options: NodeOptions,
-  { attempt, credentials }: StartSetup,
+  { attempt, credentials, isWorker }: StartSetup,
   start: (membership: OpenMembership) => Promise<StartedNode>,
 ): Promise<StartedNode> {
   const observed = (membership: OpenMembership): Promise<StartedNode> => {
@@ -96,6 +98,7 @@ export async function withMembership(
   return await startMembership(options, observed, storageConfigOf(options), {
     signal: attempt?.signal,
     credentials,
+    isWorker,
   });
 }
 

@@ -19,6 +19,17 @@ export function processesOf(members: readonly Member[]): Int32Array | undefined 
   return size > 1 && size < staying.length ? processes : undefined;
 }
 
+/**
+ * The members in worker threads of a process whose main thread has one too. They shouldn't replicate to each other,
+ * because a thread pool terminates them together.
+ */
+export function workersOf(members: readonly Member[]): Set<Member> {
+  const staying = members.filter(({ leaving }) => !leaving);
+  const isWorker = (member: Member): boolean => "isWorker" in aboutOf(member);
+  const withMain = new Set(staying.filter((one) => !isWorker(one)).map((one) => aboutOf(one).process));
+  return new Set(staying.filter((one) => isWorker(one) && withMain.has(aboutOf(one).process)));
+}
+
 /** Gives equal names the same number, and each empty name its own. */
 function numbered(names: readonly string[]): Int32Array {
   const numbers = new Map<string, number>();

@@ -18,7 +18,7 @@ import {
 } from "../partition-map/partition-map.ts";
 import { withStandbys } from "../partition-map/standby.ts";
 import { balance, type Layout, noMember } from "./balance.ts";
-import { disklessOf } from "./failure-domains.ts";
+import { disklessOf, workersOf } from "./failure-domains.ts";
 import { type MemberStates, memberStatesOf } from "./member-states.ts";
 import { type PlacementInput, place } from "./placement.ts";
 import { resumeCandidatesOf } from "./resumption.ts";
@@ -143,10 +143,11 @@ function separationOf(
 ): PlacementInput["areSeparated"] {
   if (separated !== undefined && separated.size > 0)
     return (i, other) => separated.get(members[i]?.id ?? "")?.has(members[other]?.id ?? "") === true;
-  const diskless = disklessOf(members);
+  const workers = workersOf(members);
   // With more than one replica, spreading over failure domains takes precedence over reaching a disk.
-  if (diskless.size === 0 || replicaCount > 1) return undefined;
-  return (i, other) => diskless.has(members[i]!) && diskless.has(members[other]!);
+  const apart = workers.size > 1 || replicaCount > 1 ? workers : disklessOf(members);
+  if (apart.size < 2) return undefined;
+  return (i, other) => apart.has(members[i]!) && apart.has(members[other]!);
 }
 
 function dispositionOf(

@@ -142,6 +142,48 @@ describe("workers that use the main thread's node", () => {
   });
 });
 
+describe("workers that use the cache before the main thread", () => {
+  const create = `globalThis.cache = (await import("ringcache")).sharedCache(options)`;
+  const destroyPool = "await Promise.all([...workers.values()].map((worker) => worker.terminate()))";
+
+  test.each([folder, postgres])("lose nothing when their pool is destroyed, on $name", async (backend) => {
+    const app = (await clusterOn(backend)).startApp();
+    await app.run(0, create);
+    await Promise.all([1, 2, 3].map((thread) => app.run(thread, `${create}; ${fill}`)));
+    await app.run(0, destroyPool);
+    expect([await app.run(0, count), app.stderr]).toEqual([entries, ""]);
+  });
+
+  test("start a cache that the main thread creates later, and lose nothing once it is ready", async () => {
+    const app = (await clusterOn(folder)).startApp();
+    await app.open(1, 2, 3);
+    await app.run(1, fill);
+    await app.run(0, create);
+    await expect.poll(async () => (await app.run<StatusReport>(1, status)).members).toHaveLength(4);
+    await app.run(0, `await cache.bindToProcess(); ${destroyPool}`);
+    expect(await app.run(0, count)).toBe(entries);
+  });
+
+  test("work while the main thread is blocked, waiting for them", async () => {
+    const app = (await clusterOn(folder)).startApp();
+    await app.run(0, create);
+    const work = `(async ({ options, done }) => {
+      await (await import("ringcache")).sharedCache(options).whenJoined();
+      Atomics.store(done, 0, 1);
+      Atomics.notify(done, 0);
+    })(require("node:worker_threads").workerData)`;
+    const outcome = await app.run(
+      0,
+      `const { Worker } = await import("node:worker_threads");
+      const done = new Int32Array(new SharedArrayBuffer(4));
+      new Worker(${JSON.stringify(work)}, { eval: true, workerData: { options, done } });
+      Atomics.wait(done, 0, 0, 60_000);
+      return done[0];`,
+    );
+    expect(outcome).toBe(1);
+  });
+});
+
 describe("workers that are members", () => {
   test.each([
     ["is terminated", "await workers.get(1).terminate()"],
@@ -151,8 +193,6 @@ describe("workers that are members", () => {
     ],
   ])("keep the entries of the only process when the first one %s", async (_, ending) => {
     const app = (await clusterOn(folder)).startApp();
-    // A cache that the main thread never uses has no node for the workers.
-    await app.run(0, `(await import("ringcache")).sharedCache(options)`);
     await app.open(1);
     await app.run(1, fill);
     await app.open(2, 3);

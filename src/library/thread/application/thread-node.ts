@@ -51,7 +51,7 @@ export interface ThreadNodeOptions {
   /** Called before the first thread starts. */
   starting?(): void;
   /** Called before each request, and while the join is overdue. */
-  needsMember?(): void;
+  needsMember?(isOverdue: boolean): void;
   /** Absent unless the role is provisional. */
   readonly provisional?: Provisional | undefined;
 }
@@ -92,7 +92,7 @@ export class ThreadNode implements NodeHandle {
   #lastWatch = 0;
   readonly #startTimeoutMs: number;
   #firstDeathAtMs: number | undefined;
-  readonly #needsMember: (() => void) | undefined;
+  readonly #needsMember: ThreadNodeOptions["needsMember"];
   #onStarted: (() => void) | undefined;
   #isStopping = false;
   #replaced: Promise<void> | undefined;
@@ -181,7 +181,7 @@ export class ThreadNode implements NodeHandle {
       return;
     }
     this.joining?.start();
-    this.#needsMember?.();
+    this.#needsMember?.(false);
     this.#recordUsage();
     const span = this.spans && this.#spanOf(request, this.spans);
     this.#requests.add(request, done, isOptional, deadlineMs, span);
@@ -286,7 +286,7 @@ export class ThreadNode implements NodeHandle {
       case "joining": {
         const { isStuck, error, refusal, obstacle } = event;
         thread.updateNetworkDefaults();
-        this.#needsMember?.();
+        this.#needsMember?.(true);
         this.joining?.update({
           isOverdue: true,
           isStuck,

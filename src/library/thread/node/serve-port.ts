@@ -17,7 +17,7 @@ import type { RedisEndpoint } from "./redis-endpoint.ts";
 import { SpanRecorder } from "./span-recorder.ts";
 
 export async function servePort(setup: PortSetup): Promise<void> {
-  const { port, credentialPort, flags, near, isLogged, isTraced } = setup;
+  const { port, credentialPort, flags, near, isLogged, isTraced, isWorker } = setup;
   const post = (message: FromNode): void => postTo(port, message);
   const notices = new NoticeSender(flags, post);
   const spans = isTraced
@@ -31,7 +31,7 @@ export async function servePort(setup: PortSetup): Promise<void> {
   const thread = { near, spans, ...redis?.slot.nodeOptions };
   const handle = nodeOf(
     options,
-    { thread, credentials: credentialPort && new RemoteCredentials(credentialPort) },
+    { thread, isWorker, credentials: credentialPort && new RemoteCredentials(credentialPort) },
     redis,
   );
   const server = new NodeServer({ handle, flags, spans, redis, post, hasDisk: options.data !== undefined });

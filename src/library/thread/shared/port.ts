@@ -16,6 +16,8 @@ export interface NodeSetup {
   readonly redis: RedisAddress | undefined;
   readonly isLogged: boolean;
   readonly isTraced: boolean;
+  /** Whether the application's thread is a worker thread. */
+  readonly isWorker: boolean;
 }
 
 export interface PortSetup extends NodeSetup {
