@@ -13,6 +13,7 @@ import { RingcacheError } from "../base/errors.ts";
 import { dateOf, microtask } from "../base/runtime.ts";
 import { described, requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
+import { markProcessStateful } from "../library/lifecycle/stateful-process.ts";
 import { type Duration, requireDuration } from "../library/options/durations.ts";
 import { sessionBackendMethod } from "../library/session-backend.ts";
 import type { SessionData } from "./session/data.ts";
@@ -20,6 +21,8 @@ import { replacedIdOf } from "./session/fastify.ts";
 import { type ExpressSession, HeldResponses } from "./session/held-responses.ts";
 import { Renewals } from "./session/renewals.ts";
 import { Sessions } from "./session/sessions.ts";
+
+markProcessStateful();
 
 export interface SessionStoreOptions {
   /** The cache namespace that holds the sessions. Default: `"session"`. */

@@ -4,10 +4,13 @@ import { described } from "../config/options.ts";
 import { type BackedCache, backedCacheMethod } from "../library/backed/backed-cache.ts";
 import type { BackedCacheOptions } from "../library/backed/options.ts";
 import type { Cache } from "../library/cache.ts";
+import { markProcessStateful } from "../library/lifecycle/stateful-process.ts";
 
 export type { UnsavedChange } from "../library/backed/options.ts";
 export type { BackedCacheStatus } from "../reports/report.ts";
 export type { BackedCache, BackedCacheOptions };
+
+markProcessStateful();
 
 interface Backable<V> {
   [backedCacheMethod]?(name: string, options: BackedCacheOptions<V>): BackedCache<V>;

@@ -10,8 +10,10 @@ import type { Span } from "../../storage/span.ts";
 import { queryExpositionOf } from "../../telemetry/metrics/exposition.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { withLostWriteReport } from "../lifecycle/exit-report.ts";
+import { isProcessStateful } from "../lifecycle/stateful-process.ts";
 import { UnsavedWrites } from "../lifecycle/unsaved-writes.ts";
 import { UnsentRequests } from "../lifecycle/unsent-requests.ts";
+import type { JoinStatus } from "../node/joining.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
 import { LocalCounters } from "../rate-limits/local-counters.ts";
@@ -149,7 +151,23 @@ export class Host {
     this.closeOnSignals();
     if (handle.provisional !== undefined) await handle.provisional.settle();
     await handle.joining?.joinedOrStuck();
+    if (handle.joining !== undefined && !this.#mayStartWithout(handle.joining.status)) {
+      await handle.joining.joinedUnlessBlocked().catch((error) => {
+        if (!this.isClosing) throw error;
+      });
+    }
     if (handle.joining === undefined) await Promise.race([handle.whenReady(), this.closed]);
+  }
+
+  /** Whether the process may report ready although its join is stuck. Its supervisor then stops the old processes. */
+  #mayStartWithout({ error, refusal, obstacle }: JoinStatus): boolean {
+    // The old process frees the folder only when it stops, and leaves its entries there.
+    if (Object(error.cause).code === "DATA_DIR_LOCKED") return true;
+    if (isProcessStateful() || this.handle.redisUrl !== undefined) return false;
+    // Without a private network, a new process can join only once the old one has stopped.
+    return (
+      (refusal ?? obstacle) === undefined || obstacle?.code === "JOIN_REFUSED" || this.unsaved.isStopping
+    );
   }
 
   /** Hands over the node's partitions on SIGTERM and SIGINT, until the cache closes. */
