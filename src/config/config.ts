@@ -7,7 +7,7 @@ export interface NodeConfig {
   readonly node: string;
   /** A `"member"` stores entries. A `"client"` stores none, so no data moves when it starts or stops. */
   readonly role: Role;
-  /** The cluster name. Give each application and environment its own. */
+  /** The cluster name. Give each application and environment its own. If omitted, `RINGCACHE_PLATFORM` is read. */
   readonly platform: string;
   /** The number of partitions, fixed when the cluster is created. */
   readonly partitions: number;

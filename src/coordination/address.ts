@@ -16,9 +16,13 @@ const choices = "a folder such as ./.ringcache, a postgres:// URL or a nats:// U
 
 /**
  * Throws OPTION_INVALID, naming `option`. A mistyped URL must not become a folder: every machine would then run a
- * cluster of its own. Messages never repeat the text, which may contain a password.
+ * cluster of its own. Messages never repeat the text, which may contain a password. `locate` makes a path absolute.
  */
-export function parseStoreAddress(given: string, option: string): StoreAddress {
+export function parseStoreAddress(
+  given: string,
+  option: string,
+  locate: (path: string) => string = resolve,
+): StoreAddress {
   const refuse = (why: string): never => {
     throw new RingcacheError("OPTION_INVALID", `${option} must be ${choices}, but ${why}`);
   };
@@ -33,7 +37,7 @@ export function parseStoreAddress(given: string, option: string): StoreAddress {
   if (scheme !== undefined) return refuse(`${scheme}:// is not supported`);
   const mistake = mistakeIn(text);
   if (mistake !== undefined) return refuse(mistake);
-  return { kind: "folder", path: resolve(text.replace(/^~(?=$|[\\/])/, homeFolder)) };
+  return { kind: "folder", path: locate(text.replace(/^~(?=$|[\\/])/, homeFolder)) };
 }
 
 function pathOfUrl(url: string): string | undefined {

@@ -1,5 +1,4 @@
 /** A node that several caches of one process share. It starts on first use, and leaves when the process ends. */
-import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { isMainThread } from "node:worker_threads";
 import { RingcacheError } from "../base/errors.ts";
@@ -301,14 +300,13 @@ export class SharedNode {
 /** The options in a form in which an omitted one equals its default, and all spellings of a value are equal. */
 function settingsOf(options: SharedNodeOptions): Record<string, unknown> {
   const config = checkedConfigOf(options);
-  const { near, data, redis = false, log } = options;
+  const { near, redis = false, log } = options;
   return {
     ...options,
     ...config,
     maxMemory: config.maxMemoryBytes,
     maxBuffers: config.maxBuffersBytes,
     near: near === undefined ? defaultNear : nearConfigOf(near),
-    data: data && { ...data, dir: resolve(data.dir) },
     redis,
     // A hot reload creates a new logger. The registry has already compared the stores.
     log: log !== undefined,

@@ -1,7 +1,7 @@
 /** Reads the settings from the environment, with the names, syntax and bounds of the command's variables. */
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
-import { nodeVariables as variables } from "../config/variables/node-variables.ts";
+import { readCoordination, nodeVariables as variables } from "../config/variables/node-variables.ts";
 import {
   type Environment,
   readVariable,
@@ -58,12 +58,9 @@ export function settingsOf(given: Environment): Settings {
   const read = <T>(variable: Variable<T>): T | undefined => readVariable(variable, env);
   const isUrlShared = unquoted(env.RINGCACHE_DATABASE_URL ?? "") === "";
   const url = urlOf(isUrlShared ? "DATABASE_URL" : "RINGCACHE_DATABASE_URL", env);
-  const coordination = read(variables.coordination);
-  const nats = read(variables.nats);
+  const coordination = readCoordination(env);
   const peer = read(variables.peerPort);
   const dir = read(variables.data);
-  if (coordination && nats && coordination !== nats)
-    refuse("RINGCACHE_COORDINATION and RINGCACHE_NATS are both set: unset one of them");
   const natsFiles = defined({
     ...{ creds: read(variables.natsCreds), nkey: read(variables.natsNkey) },
     ...{ ca: read(variables.natsCa), cert: read(variables.natsCert), key: read(variables.natsKey) },
@@ -72,8 +69,7 @@ export function settingsOf(given: Environment): Settings {
     ...Object.fromEntries(
       Object.entries(plainOptions).map(([option, variable]) => [option, read<unknown>(variable)]),
     ),
-    // RINGCACHE_NATS may omit the scheme.
-    coordination: nats ? nats.replace(/^(?!(nats|tls):\/\/)/, "nats://") : (coordination ?? url),
+    coordination: coordination ?? url,
     ...(Object.keys(natsFiles).length > 0 && { natsFiles }),
     ...(read(variables.peerTls) === "certificate" && {
       tlsFiles: { cert: read(variables.tlsCert), key: read(variables.tlsKey), ca: read(variables.tlsCa) },
@@ -98,7 +94,7 @@ export function settingsOf(given: Environment): Settings {
   return {
     url,
     isUrlShared,
-    isStoreShared: !nats && !coordination,
+    isStoreShared: coordination === undefined,
     except: except.filter((name) => name !== ""),
     options: options as NodeOptions,
   };

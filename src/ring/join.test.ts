@@ -1,7 +1,7 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { type NodeConfig, replicasMax } from "../config/config.ts";
 import { openMembership } from "./join.ts";
-import { Embedded } from "./member-options.ts";
+import { Embedded, memberOptionNames, memberOptionsOf } from "./member-options.ts";
 
 const open = (given: Partial<NodeConfig>): ReturnType<typeof openMembership> =>
   openMembership({ coordination: new Embedded(), ...given });
@@ -34,4 +34,13 @@ test("a node defaults to one replica and no zone", async () => {
   const membership = await open({});
   expect(membership.config).toMatchObject({ backups: 1, zone: "" });
   await membership.release();
+});
+
+test("the variables that select a cluster fill in the options that are omitted", () => {
+  onTestFinished(() => void vi.unstubAllEnvs());
+  vi.stubEnv("RINGCACHE_NATS", "staging:4222").stubEnv("RINGCACHE_NATS_DOMAIN", "hub");
+  const optionsOf = (given: object) => memberOptionsOf(given, memberOptionNames, "joinRing");
+  expect(optionsOf({})).toMatchObject({ coordination: "nats://staging:4222", natsDomain: "hub" });
+  const given = { coordination: "nats://preview:4222", natsDomain: "leaf" };
+  expect(optionsOf(given)).toMatchObject(given);
 });

@@ -24,6 +24,9 @@ import {
   requireOptions,
   warnOnce,
 } from "../config/options.ts";
+import { resolveFolder } from "../config/project-path.ts";
+import { nodeVariables, readCoordination } from "../config/variables/node-variables.ts";
+import { readVariable, withCleanNames } from "../config/variables/variable.ts";
 import { parseStoreAddress, type StoreAddress } from "../coordination/address.ts";
 import { MemoryStore } from "../coordination/memory.ts";
 import { type NatsFiles, natsFileNames } from "../coordination/nats/files.ts";
@@ -51,12 +54,13 @@ brand(Embedded, "Embedded");
 export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageConfig>> {
   /**
    * Where the nodes agree on membership and ownership: a folder such as `"./.ringcache"` for the processes of one
-   * machine, a `postgres://` URL, a `nats://` URL, or an embedded cluster. Default: nats://localhost:4222.
+   * machine, a `postgres://` URL, a `nats://` URL, or an embedded cluster. Default: `RINGCACHE_COORDINATION`,
+   * `RINGCACHE_NATS` or nats://localhost:4222.
    */
   readonly coordination?: string | Embedded | undefined;
   /** The paths `{ creds, nkey, ca, cert, key }` for NATS, read for each connection. They add to any credentials in the URL. */
   readonly natsFiles?: NatsFiles;
-  /** The JetStream domain, if JetStream is behind a leaf node. */
+  /** The JetStream domain, if JetStream is behind a leaf node. Default: `RINGCACHE_NATS_DOMAIN`. */
   readonly natsDomain?: string;
   /** Prefix of reply subjects. Default: `_INBOX`. */
   readonly natsInboxPrefix?: string;
@@ -133,10 +137,19 @@ export function memberOptionsOf<T extends MemberOptions>(
   })) {
     options[name] = parseChoice(options[name], choices) ?? options[name];
   }
+  if (!(options.coordination instanceof Embedded)) selectCluster(options);
   // Make a folder's path absolute, because a start may be retried after the working directory has changed.
   const store = storeOf(options);
   if ("path" in store) options.coordination = pathToFileURL(store.path).href;
   return options as T;
+}
+
+/** Obeys the variables that select a cluster, as servers and commands do. */
+function selectCluster(options: Record<string, unknown>): void {
+  const env = withCleanNames(process.env);
+  options.coordination ??= readCoordination(env);
+  options.natsDomain ??= readVariable(nodeVariables.natsDomain, env);
+  options.platform ??= readVariable(nodeVariables.platform, env);
 }
 
 /** Returns the options with `whenHookFails` spelled as the ring expects it. Throws OPTION_INVALID. */
@@ -169,7 +182,7 @@ export function storeOf({ coordination = "nats://localhost:4222" }: MemberOption
   if (coordination instanceof Embedded) return coordination;
   const given: unknown = coordination;
   if (typeof given === "string" || given instanceof URL)
-    return parseStoreAddress(String(given), "coordination");
+    return parseStoreAddress(String(given), "coordination", (path) => resolveFolder(path, "coordination"));
   // Report only the type: the value may be a database client's configuration, which contains a password.
   return refuse(
     `coordination must be a folder's path, a URL or an Embedded, not a value of type ${typeof given}`,

@@ -1,4 +1,5 @@
 /** The variables that configure a node, both in the command and with `ringcache/postgres/register`. Each has its own defaults. */
+import { RingcacheError } from "../../base/errors.ts";
 import { bounds } from "../bounds.ts";
 import {
   atticPolicies,
@@ -24,6 +25,7 @@ import {
   storeAddress,
   toggle,
 } from "./kinds.ts";
+import { type Environment, readVariable } from "./variable.ts";
 
 export const nodeVariables = {
   node: { env: "RINGCACHE_NODE", kind: matching(bounds.names.node) },
@@ -69,3 +71,15 @@ export const nodeVariables = {
   peerTls: { env: "RINGCACHE_PEER_TLS", kind: orUnset(oneOf(...peerTlsModes)) },
   secretFile: { env: "RINGCACHE_SECRET_FILE", kind: file },
 } as const;
+
+/** The store that the variables name, as the library's `coordination`. Throws OPTION_INVALID. */
+export function readCoordination(env: Environment): string | undefined {
+  const coordination = readVariable(nodeVariables.coordination, env);
+  const nats = readVariable(nodeVariables.nats, env);
+  if (coordination && nats && coordination !== nats) {
+    const message = "RINGCACHE_COORDINATION and RINGCACHE_NATS are both set: unset one of them";
+    throw new RingcacheError("OPTION_INVALID", message);
+  }
+  // RINGCACHE_NATS may omit the scheme.
+  return nats ? nats.replace(/^(?!(nats|tls):\/\/)/, "nats://") : coordination;
+}

@@ -15,6 +15,7 @@ import {
   type Role,
 } from "../../config/config.ts";
 import { described, requireBoolean, requireChoice, requireOptions } from "../../config/options.ts";
+import { resolveFolder } from "../../config/project-path.ts";
 import { type NearConsistency, nearConsistencies } from "../../config/release.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
 import { parseChoice } from "../../input/choice.ts";
@@ -180,6 +181,7 @@ function checkedData(data: CacheDataOptions, role: Role | undefined): CacheDataO
   }
   return {
     ...data,
+    dir: resolveFolder(dir, "data.dir"),
     fsync: requireChoice(fsync, fsyncPolicies, "data.fsync"),
     atticFull: requireChoice(atticFull, atticPolicies, "data.atticFull"),
   };
