@@ -1,5 +1,7 @@
-/** Supplies the password of one login, and enforces `require_auth` and `channel_binding=require`, which `pg` can't. */
+/** Supplies the password of one login, and refuses the authentication methods that `pg` would wrongly accept. */
 import type { EventEmitter } from "node:events";
+import type { TLSSocket } from "node:tls";
+import { isLoopback } from "../../net/addresses.ts";
 import { LoginError } from "./errors.ts";
 import { readPassword } from "./libpq-files.ts";
 import type { AuthMethod } from "./security-settings.ts";
@@ -10,6 +12,9 @@ export function unsupportedMethod(): LoginError {
     "the server asks for GSSAPI, SSPI or OAuth, which ringcache doesn't support; allow a password or a certificate in pg_hba.conf",
   );
 }
+
+/** The connection's outermost stream: a TCP or Unix socket, or its TLS layer. */
+type Stream = Partial<Pick<TLSSocket, "encrypted" | "authorized" | "remoteAddress">>;
 
 export class Login {
   readonly #target: PostgresTarget;
@@ -25,12 +30,18 @@ export class Login {
   }
 
   /** Must be called before `pg` listens to `messages`, so that `abort` precedes its answer to a forbidden request. */
-  follow(messages: EventEmitter, mayBind: boolean, abort: (error: LoginError) => void): void {
+  follow(
+    messages: EventEmitter & { readonly stream: object },
+    mayBind: boolean,
+    abort: (error: LoginError) => void,
+  ): void {
     const requested = (method: AuthMethod, isChannelBound = false): void => {
       this.#method = method;
       this.#isChannelBound = isChannelBound;
       this.#isServerVerified = false;
-      const error = this.#violationBy(method, isChannelBound);
+      const error =
+        this.#violationBy(method, isChannelBound) ??
+        (method === "password" ? this.#exposureOn(messages.stream) : undefined);
       if (error !== undefined) abort(error);
     };
     messages.on("authenticationCleartextPassword", () => requested("password"));
@@ -66,6 +77,20 @@ export class Login {
       ? this.#violationBy("none", false)
       : this.#violationBy(this.#method, this.#isChannelBound);
     if (error !== undefined) throw error;
+  }
+
+  /** Any server can ask for the plain password, and an impostor can also pretend to have no TLS. */
+  #exposureOn({ encrypted, authorized, remoteAddress = "" }: Stream): LoginError | undefined {
+    const asks = "the server asks for the plain password";
+    if (encrypted) {
+      if (authorized) return undefined;
+      return new LoginError(
+        `${asks}, but its certificate isn't trusted; set sslrootcert in the URL, or use scram-sha-256 in pg_hba.conf`,
+      );
+    }
+    const isLocal = isUnixSocket(this.#server) || isLoopback(remoteAddress);
+    if (isLocal || this.#target.tls.mode === "disable") return undefined;
+    return new LoginError(`${asks} without TLS; use TLS or scram-sha-256, or set sslmode=disable in the URL`);
   }
 
   #violationBy(method: AuthMethod, isChannelBound: boolean): LoginError | undefined {

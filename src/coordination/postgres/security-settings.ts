@@ -44,7 +44,7 @@ export function tlsSettingsOf(parameters: ConnectionParameters): TlsSettings {
     return given === "" ? undefined : oneOf(name, given, tlsVersions);
   };
   // libpq always prefers binding, which fails with Ed25519 certificates and proxies that re-encrypt. It protects
-  // nothing unless require_auth keeps an impostor from asking for the plain password instead.
+  // nothing unless require_auth keeps an impostor from asking for a weaker method instead.
   const binding =
     parameters.get("channel_binding") || (parameters.get("require_auth") === "" ? "disable" : "prefer");
   return {

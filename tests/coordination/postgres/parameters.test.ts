@@ -193,6 +193,29 @@ function authenticationRequest(code: number, rest = ""): Buffer {
 const scram = authenticationRequest(10, "SCRAM-SHA-256\0\0");
 const accepted = Buffer.concat([authenticationRequest(0), Buffer.from("Z\0\0\0\x05I")]);
 
+/** Logs in to a server that answers with `script`. */
+async function expectRefusal(
+  script: Buffer[],
+  usesTls: boolean,
+  query: string,
+  message: RegExp,
+): Promise<void> {
+  const mock = usesTls ? createTlsServer(await contentsOf(certificate)) : createServer();
+  const replies = [...script];
+  const received = new Promise<string>((resolve) => {
+    mock.on(usesTls ? "secureConnection" : "connection", (socket: NodeJS.ReadWriteStream) => {
+      let text = "";
+      socket.on("error", () => {}).on("close", () => resolve(text));
+      socket.on("data", (chunk) => {
+        text += chunk;
+        socket.write(replies.shift() ?? "");
+      });
+    });
+  });
+  expect(await outcomeOf(`${await listen(mock)}?${query}`)).toMatch(message);
+  expect(await received).not.toContain(password);
+}
+
 test.each([
   ["asks for a plain password", [authenticationRequest(3)], /"password", which require_auth/],
   [
@@ -205,24 +228,16 @@ test.each([
   ["asks for OAuth", [authenticationRequest(10, "OAUTHBEARER\0\0")], /REFUSED.*OAuth/],
 ])("a server that %s is refused, and receives no password", async (_, script, message) => {
   for (const usesTls of [false, true]) {
-    const mock = usesTls ? createTlsServer(await contentsOf(certificate)) : createServer();
-    const replies = [...script];
-    const received = new Promise<string>((resolve) => {
-      mock.on(usesTls ? "secureConnection" : "connection", (socket: NodeJS.ReadWriteStream) => {
-        let text = "";
-        socket.on("error", () => {}).on("close", () => resolve(text));
-        socket.on("data", (chunk) => {
-          text += chunk;
-          socket.write(replies.shift() ?? "");
-        });
-      });
-    });
     const mode = usesTls ? "require&sslnegotiation=direct" : "disable";
-    expect(await outcomeOf(`${await listen(mock)}?require_auth=scram-sha-256&sslmode=${mode}`)).toMatch(
-      message,
-    );
-    expect(await received).not.toContain(password);
+    await expectRefusal(script, usesTls, `require_auth=scram-sha-256&sslmode=${mode}`, message);
   }
+});
+
+test("with sslmode=require, an untrusted server that asks for a plain password receives none", async () => {
+  const message = /REFUSED.*plain password, but its certificate isn't trusted/;
+  await expectRefusal([authenticationRequest(3)], true, "sslmode=require&sslnegotiation=direct", message);
+  for (const mode of ["prefer", "require", "no-verify"])
+    expect(await outcomeOf(`${urlOf(server.port, "cleartext")}?sslmode=${mode}`)).toMatch(message);
 });
 
 test("the server's name is sent with TLS, unless sslsni=0", async () => {

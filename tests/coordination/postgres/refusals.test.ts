@@ -111,6 +111,12 @@ test.each<[string, () => string, boolean]>([
     true,
   ],
   ["an unescaped password", () => server.url.replace(`app:${password}`, `awkward:${awkwardPassword}`), true],
+  [
+    "a plain password and a trusted certificate",
+    () => urlFor("cleartext", `sslrootcert=${certificate.ca}`),
+    true,
+  ],
+  ["a plain password on loopback without TLS", () => urlFor("cleartext", "sslmode=allow"), false],
   ["a Unix socket", () => urlFor("app", `host=${server.folder}&sslmode=require`), false],
   ["Prisma's parameters", () => urlFor("app", "schema=public&pgbouncer=true&connection_limit=1"), true],
 ])("connects with %s", async (_, url, usesTls) => {
