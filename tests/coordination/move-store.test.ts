@@ -63,21 +63,14 @@ test("applications without data folders move through every backend with a backup
     const apps = await Promise.all(
       [1, 2].map(() => cluster.add(new LibraryProcess({ kind: "cache", options: { coordination } })).ready()),
     );
-    const dashboard = cluster.add(
-      new Program(["dashboard", "--coordination", coordination, "--http", "127.0.0.1:0"]),
-    );
-    const url = await dashboard.until(
-      () => /The dashboard of .*: (\S+)/.exec(dashboard.stdout)?.[1],
-      "the server is ready",
-      60_000,
-    );
-    if (round > 0) await succeed("restore", join(folder, `${round - 1}.backup`), "--url", url);
+    const target = ["--coordination", coordination];
+    if (round > 0) await succeed("restore", join(folder, `${round - 1}.backup`), ...target);
     for (const key of written) expect(await apps[0]!.do("get", key)).toEqual({ key });
     for (const key of keysOf(round)) {
       await apps[1]!.do("set", key, { key });
       written.push(key);
     }
-    await succeed("backup", join(folder, `${round}.backup`), "--url", url);
-    await Promise.all([...apps, dashboard].map((program) => program.kill()));
+    await succeed("backup", join(folder, `${round}.backup`), ...target);
+    await Promise.all(apps.map((program) => program.kill()));
   }
 });

@@ -2,11 +2,13 @@
  * Follows docs/start/tutorial.md with the page's own files and commands. Only the ports differ, and the packages are linked
  * instead of installed, so their commands run without `npx`. `tests/package` covers the installation.
  */
+
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createCache } from "../../src/index.ts";
+import { fetchWithToken } from "../http/dashboard/application.ts";
 import { freePort } from "../support/free-port.ts";
 import { Program } from "../support/processes/node-process.ts";
 import { Shell } from "../support/runbook.ts";
@@ -133,8 +135,9 @@ async function killProcess(tutorial: Tutorial): Promise<void> {
 async function watchAndDeploy(tutorial: Tutorial): Promise<void> {
   const dashboard = await tutorial.serve();
   expect(await (await fetch(dashboard.url)).text()).toContain("<html");
-  await expect.poll(async () => (await fetch(`${dashboard.url}namespaces`)).text()).toContain('"products"');
-  tutorial.shell.placeholders["--url 8090"] = `--url ${dashboard.url.port}`;
+  await expect
+    .poll(async () => (await fetchWithToken(dashboard.url, "namespaces")).text())
+    .toContain('"products"');
   // A member that answers slowly causes a temporary warning, and with it ATTENTION.
   expect(await tutorial.runNext()).toEqual([
     expect.stringMatching(/healthy|ATTENTION/),

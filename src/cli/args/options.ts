@@ -223,7 +223,7 @@ export const commands = {
   dashboard: {
     operands: [],
     summary:
-      "Serves the dashboard of a running cluster, such as one of applications. Joins as a client under a generated id, so it stores nothing and moves no data.",
+      "Serves the dashboard of a running cluster, such as one of applications. Joins as a client under a generated id, so it stores nothing and moves no data. Without --users, it prints a link with a token, and requires it.",
   },
   status: {
     operands: [],

@@ -14,6 +14,8 @@ import { Startup } from "../../ring/startup.ts";
 import type { LogControl } from "../../telemetry/log.ts";
 import { ProcessExposition } from "../../telemetry/metrics/process.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
+import type { User } from "../../users/user.ts";
+import { Users } from "../../users/users.ts";
 import type { OptionFiles } from "../args/environment.ts";
 import type { Values } from "../args/options.ts";
 import { openTls, schemeOf } from "../client/tls.ts";
@@ -55,6 +57,8 @@ export interface Variation {
   readonly isInteractive?: boolean;
   /** See `StartupOptions.describe`. */
   waitsFor?(step: string): string;
+  /** The only user, in place of a users file. */
+  readonly user?: User | undefined;
   /** Printed once the node serves at `url`. */
   serving?(url: string): string;
   /** See `RunHooks.importModule`. */
@@ -91,7 +95,7 @@ export async function start(
   let running: Running;
   try {
     const hooks = await startup.untimed(loadHooks(values.hooks, variation.importModule));
-    const context = { files, reloads, runtime, log, logControl: root.control, hooks };
+    const context = { files, reloads, runtime, log, logControl: root.control, hooks, user: variation.user };
     running = await startNode(values, context, sink, startup, (by) => stop.request(by));
   } catch (error) {
     if (!startup.isAborted) throw error;
@@ -109,7 +113,7 @@ export async function start(
     { event: "serving", ...endpoints, platform, ...running.store },
     `serving on ${schemeOf("http", values)}${http}${endpoints.redis === undefined ? "" : ` and ${schemeOf("redis", values)}${endpoints.redis}`}`,
   );
-  warnIfProtected(values, log);
+  if (variation.user === undefined) warnIfProtected(values, log);
   if (variation.serving !== undefined) sink.write(variation.serving(`${schemeOf("http", values)}${http}/`));
   void running.ready.then(notifySupervisor);
   started();
@@ -147,7 +151,10 @@ interface Running {
 /** If a step fails, closes everything that earlier steps opened. */
 async function startNode(
   values: Values,
-  context: FileContext & { readonly logControl: LogControl; readonly hooks: NodeHooks },
+  context: FileContext & { readonly logControl: LogControl; readonly hooks: NodeHooks } & Pick<
+      Variation,
+      "user"
+    >,
   sink: LogSink,
   startup: Startup,
   leave: (by: string) => void,
@@ -156,7 +163,9 @@ async function startNode(
   const opened: (() => Promise<void>)[] = [];
   try {
     const spans = await findSpans(log);
-    const users = await openUsers(values.users, context);
+    const users = context.user
+      ? new Users([context.user], runtime, log)
+      : await openUsers(values.users, context);
     const store = storeOptionsOf(values);
     const given = { advertiseHost: values.advertise, peerHost: values["peer-port"].host };
     const peerTls = values["peer-tls"] || defaultPeerTls(store.address, given);

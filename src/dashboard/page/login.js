@@ -30,9 +30,18 @@ export class LoginForm extends Component {
         <input id="password" name="password" type="password" autocomplete="current-password" maxlength="512" required />
         <button type="submit" disabled=${isBusy}>Sign in</button>
       </form>
+      <p>With <code>ringcache dashboard</code>, open the link that it has printed.</p>
       <p class="bad" role="alert">${error}</p>
     `;
   }
+}
+
+/** Signs in with the token in the link that `ringcache dashboard` prints, and removes it from the address bar. */
+export async function signInFromLink() {
+  const password = new URLSearchParams(location.hash.slice(1)).get("token");
+  if (password === null) return;
+  history.replaceState(null, "", location.pathname + location.search);
+  await post("./login", { user: "default", password });
 }
 
 /**

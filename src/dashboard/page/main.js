@@ -8,7 +8,7 @@ import { Feed } from "./feed.js";
 import { HotKeyTable } from "./hot-keys.js";
 import { html } from "./html.js";
 import { KeyBrowser } from "./key-browser.js";
-import { LoginForm } from "./login.js";
+import { LoginForm, signInFromLink } from "./login.js";
 import { afterglowMs, Model } from "./model.js";
 import { NamespaceTable } from "./namespaces.js";
 import { Bar, EventList, NodeTable } from "./panels.js";
@@ -118,7 +118,10 @@ function legend() {
   return list;
 }
 
-feed.start();
+const connect = () => void signInFromLink().then(() => feed.start());
+connect();
+// Opening a link in a tab that already shows the page doesn't reload it.
+window.addEventListener("hashchange", connect);
 // Background tabs get no animation frames, so redraw when the tab becomes visible.
 document.addEventListener("visibilitychange", schedule);
 schedule();

@@ -1,9 +1,11 @@
 /** Real clusters on a folder. They need nothing but Node. */
+
 import { spawn } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
+import { Dashboard, fetchWithToken } from "../../http/dashboard/application.ts";
 import { freePort } from "../../support/free-port.ts";
 import { LibraryProcess } from "../../support/processes/library-process.ts";
 import { Cluster, eventually, Program } from "../../support/processes/node-process.ts";
@@ -34,16 +36,9 @@ test("applications, a client and the dashboard share a folder, over links withou
     application({ peerTls: "secret" }),
   ]);
   const client = await application({ role: "client" });
-  const dashboard = cluster.add(
-    new Program(["dashboard", "--coordination", coordination, "--http", "127.0.0.1:0"]),
-  );
-  const url = await dashboard.until(
-    () => /The dashboard of .*: (\S+)/.exec(dashboard.stdout)?.[1],
-    "the server is ready",
-    60_000,
-  );
+  const url = await cluster.add(new Dashboard(coordination)).url();
   for (let i = 0; i < 30; i++) await [first, second, secure][i % 3]!.do("set", `k${i}`, i);
-  expect(await (await fetch(`${url}status`)).json()).toMatchObject({ members: [{}, {}, {}] });
+  expect(await (await fetchWithToken(url, "status")).json()).toMatchObject({ members: [{}, {}, {}] });
   expect(await Promise.all([first, second, secure].map((app) => app.do("links")))).toEqual([
     "plain",
     "plain",

@@ -48,3 +48,9 @@ export class Dashboard extends Program {
     );
   }
 }
+
+/** Requests a path with the token in the dashboard's link. */
+export function fetchWithToken(link: string | URL, path: string): Promise<Response> {
+  const user = new URL(link).hash.replace("#token=", "default:");
+  return fetch(new URL(path, link), { headers: { authorization: `Basic ${btoa(user)}` } });
+}

@@ -14,7 +14,7 @@ import { launchBrowser, ObservedPage, openPage } from "../../support/clients/bro
 import { ask } from "../../support/command.ts";
 import { Cluster } from "../../support/processes/node-process.ts";
 import { type NatsServer, startNatsServer } from "../../support/servers/nats.ts";
-import { Application, Dashboard } from "./application.ts";
+import { Application, Dashboard, fetchWithToken } from "./application.ts";
 
 const phone = { viewport: { width: 390, height: 844 }, deviceScaleFactor: 2, hasTouch: true, isMobile: true };
 const near = { maxMemory: "8mb" };
@@ -36,7 +36,7 @@ function dashboard(...args: string[]): Dashboard {
 }
 
 async function json<T>(path: string, base = url): Promise<T> {
-  return (await (await fetch(new URL(path, base))).json()) as T;
+  return (await (await fetchWithToken(base, path)).json()) as T;
 }
 
 /** Opens a page. When the test ends, closes it and checks that it logged no errors. */
@@ -189,7 +189,7 @@ test("without a cluster, the dashboard says what it waits for, then serves one t
   await second.kill();
 });
 
-test("the dashboard enforces --users over TLS, and warns of protected mode without users", async () => {
+test("the dashboard enforces --users over TLS", async () => {
   const [authority, folder] = [await TestAuthority.create(), mkdtempSync(join(tmpdir(), "ringcache-users-"))];
   onTestFinished(() => authority.remove().then(() => rmSync(folder, { recursive: true })));
   const [{ cert, key }, hash] = await Promise.all([authority.make(), hashOf(Buffer.from("s3cret"))]);
@@ -221,9 +221,34 @@ test("the dashboard enforces --users over TLS, and warns of protected mode witho
   await page.getByLabel("Password").fill("s3cret");
   await page.keyboard.press("Enter");
   await page.locator('.badge[data-node="web-1"]').waitFor();
-  const exposed = dashboard("--http", ":0");
-  await exposed.url();
-  expect(exposed.stdout).toContain('"event":"protected"');
+});
+
+test("the dashboard requires the token in its link, and accepts no other dashboard's", async () => {
+  await member.run((cache) => cache.set("session:1", "private"));
+  const path = "/entries/session:1";
+  expect(await json(path)).toBe("private");
+  const other = await dashboard().url();
+  const body = JSON.stringify({ user: "default", password: new URL(other).hash.slice("#token=".length) });
+  const session = (await (await fetch(new URL("/login", other), { method: "POST", body })).json()) as {
+    token: string;
+  };
+  expect(session).toMatchObject({ token: expect.any(String) });
+  const refused = [
+    fetch(new URL(path, url)),
+    fetch(new URL("/keys", url)),
+    fetchWithToken(new URL(new URL(other).hash, url), path),
+    fetch(new URL(path, url), { headers: { authorization: `Bearer ${session.token}` } }),
+  ];
+  for (const response of refused) expect((await response).status).toBe(401);
+  await member.run((cache) => cache.delete("session:1"));
+
+  const page = await browser.newPage();
+  onTestFinished(() => page.close());
+  await page.goto(new URL("/", url).href);
+  await page.getByText("open the link that it has printed").waitFor();
+  await page.goto(url);
+  await page.locator("#connection", { hasText: "Live" }).waitFor();
+  expect(page.url()).not.toContain("token");
 });
 
 test("hits, near-cache hits, stale reads and loads per namespace equal a known load of members and clients", async () => {
