@@ -1,7 +1,9 @@
 /** What a departing node does for its application: it lets calls end, and runs the last `onRelease` within a deadline. */
+
 import type { RingcacheError } from "../base/errors.ts";
 import { type Runtime, settledWithin } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
+import { redactedMessageOf } from "../telemetry/redaction.ts";
 import type { CallDrain } from "./ownership/call-drain.ts";
 import { unsavedError } from "./ownership/closing.ts";
 import type { Hooks } from "./ownership/hooks.ts";
@@ -64,7 +66,8 @@ export class LastRelease {
     // By then the node has left, so the calls that are still waiting are refused.
     runtime.soon(() => calls.dispatcher.wake());
     if (error === undefined) return;
-    log.error({ event: "release-incomplete", err: error }, error.message);
+    const err = new Error(redactedMessageOf(error.cause ?? error));
+    log.error({ event: "release-incomplete", err }, "onRelease has not saved all partitions");
     if (hooks.retries) this.#unsaved = error;
   }
 

@@ -1,5 +1,7 @@
 /** Warnings for adapters that bypass the cache when it fails, so that an outage doesn't disable caching silently. */
-import { messageOf, RingcacheError } from "../../base/errors.ts";
+
+import { RingcacheError } from "../../base/errors.ts";
+import { redactedMessageOf } from "../../telemetry/redaction.ts";
 
 export class Warnings {
   readonly #adapter: string;
@@ -15,6 +17,8 @@ export class Warnings {
     const code = error instanceof RingcacheError ? error.code : "INTERNAL";
     if (this.#reportedCodes.has(code)) return;
     this.#reportedCodes.add(code);
-    process.emitWarning(`${this.#adapter} continues without the cache: ${messageOf(error)}`, { code });
+    process.emitWarning(`${this.#adapter} continues without the cache: ${redactedMessageOf(error)}`, {
+      code,
+    });
   }
 }

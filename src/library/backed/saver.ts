@@ -2,12 +2,14 @@
  * Decides when a process saves a backed cache's entries. It saves the partitions that it has written to after `delay`, and
  * asks the members for overdue entries, whose writer has died or has failed to save them.
  */
+
 import { backoff } from "../../base/backoff.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, raceTimeout, sleep, type Timer } from "../../base/runtime.ts";
 import { markSavedOf } from "../../engine/operations/backed.ts";
 import type { Version } from "../../engine/operations/types/entries.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
+import { redactedMessageOf } from "../../telemetry/redaction.ts";
 import type { Encoded } from "../encoding/codec.ts";
 import type { Flushable } from "../lifecycle/unsaved-writes.ts";
 import type { BackedScope } from "./backed-scope.ts";
@@ -125,8 +127,9 @@ export class Saver<V> implements Flushable {
     if (pass.error?.code !== "SAVE_FAILED" || nowMs < this.#loggedAtMs + logEveryMs) return;
     this.#loggedAtMs = nowMs;
     const { host, namespace } = this.#scope;
-    const message = `${pass.error.message}. Unsaved entries stay in the cache, and are retried`;
-    host.handle.log.warn({ event: "save-failed", name: namespace, err: pass.error.cause }, message);
+    const err = new Error(redactedMessageOf(pass.error.cause));
+    const message = `could not save entries of "${namespace}": ${err.message}. They stay in the cache and are retried, and cache.status() has the error`;
+    host.handle.log.warn({ event: "save-failed", name: namespace, err }, message);
   }
 
   /** Ends when the process stops, or defines the cache again, as after a hot reload. */

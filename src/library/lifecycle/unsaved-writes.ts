@@ -1,10 +1,11 @@
 /** Saves the entries of a process's backed caches before it ends. No process knows whether it is the last, so each does. */
-import { messageOf } from "../../base/errors.ts";
+
 import { InFlight } from "../../base/in-flight.ts";
 import { keptAlive } from "../../base/runtime.ts";
 import { onProcessExit } from "../../process/process-exit.ts";
 import type { BackedCacheStatus } from "../../reports/report.ts";
 import { backedStatusOf } from "../../reports/unsaved-report.ts";
+import { redactedMessageOf } from "../../telemetry/redaction.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { warnAtExit } from "./exit-report.ts";
 
@@ -89,7 +90,7 @@ export class UnsavedWrites {
     this.#hasNewWrites = false;
     this.isFlushing = true;
     const flushes = Array.from(this.#handle.joining === undefined ? this.savers : [], ([name, saver]) =>
-      saver.flush(flushMsMax, retryMsMax).catch((error) => this.#warn(name, messageOf(error))),
+      saver.flush(flushMsMax, retryMsMax).catch((error) => this.#warn(name, redactedMessageOf(error))),
     );
     await Promise.all([...flushes, earlier.count > 0 && earlier.idle()]);
     this.isFlushing = false;

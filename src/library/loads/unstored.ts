@@ -1,9 +1,11 @@
 /** Reports loaded values that can't be stored or read back, whose only other symptom is a factory run per call. */
-import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
+
+import { isError, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { defaultLog, warnUnlessLogged } from "../../telemetry/default-log.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
+import { redactedMessageOf } from "../../telemetry/redaction.ts";
 import { isUnavailable } from "../requests/circuit-breaker.ts";
 
 const logEveryMs = 60_000;
@@ -47,7 +49,7 @@ export class UnstoredReporter {
     this.#values++;
     const nowMs = this.#runtime.monotonicMs();
     if (nowMs - this.#loggedAtMs < logEveryMs) return;
-    const [values, { namespace }, error] = [this.#values, counts, messageOf(why)];
+    const [values, { namespace }, error] = [this.#values, counts, redactedMessageOf(why)];
     this.#log.warn(
       { event: "values-unstored", namespace, values, error },
       `loaded values were not stored: ${error}`,
@@ -71,7 +73,7 @@ export class UnstoredReporter {
     this.#warnedCodes.add(code);
     const where = namespace === "" ? "" : ` of namespace ${JSON.stringify(namespace)}`;
     const remedy = remedies[code] ?? "Pass onError to find the keys.";
-    const message = `a loaded value${where} can't be cached, so its factory runs for every call: ${messageOf(why)}. ${remedy}`;
+    const message = `a loaded value${where} can't be cached, so its factory runs for every call: ${redactedMessageOf(why)}. ${remedy}`;
     warnUnlessLogged(this.#log, message, "RINGCACHE_VALUE");
   }
 }

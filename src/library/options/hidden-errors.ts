@@ -1,6 +1,8 @@
 /** `onError`: failures of a load that its caller does not see. */
+
 import { isError, messageOf } from "../../base/errors.ts";
 import { warnOnce } from "../../config/options.ts";
+import { redactedMessageOf } from "../../telemetry/redaction.ts";
 
 export interface ErrorContext {
   readonly key: string;
@@ -25,6 +27,6 @@ export async function callErrorHandler(
   try {
     await onError(isError(error) ? error : new Error(messageOf(error), { cause: error }), context);
   } catch (thrown) {
-    warnOnce("onError", () => `onError threw: ${messageOf(thrown)}`);
+    warnOnce("onError", () => `onError threw: ${redactedMessageOf(thrown)}`);
   }
 }

@@ -2,11 +2,13 @@
  * Runs the application's ownership hooks one call at a time. A partition's hooks run in the order of its ownership changes,
  * and partitions that wait for the same hook with the same reason share one call.
  */
+
 import { counted } from "../../base/counted.ts";
-import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { RingcacheError } from "../../base/errors.ts";
 import { microtask, type Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { HooksReading } from "../../telemetry/metrics/snapshot.ts";
+import { redactedMessageOf } from "../../telemetry/redaction.ts";
 import type { Hook, HookName, OwnReason, ReleaseReason, WhenHookFails } from "./hook-types.ts";
 import type { OwnershipEpoch } from "./ownership-epoch.ts";
 
@@ -140,7 +142,7 @@ export class Hooks {
     const failing = (["onOwn", "onRelease"] as const).flatMap((name) => {
       const all = [...this.#failing.values()].filter((one) => one.name === name);
       if (all.length === 0) return [];
-      return `${name} of ${node} fails for ${counted(all.length, "partition")}, and is retried: ${messageOf(all.at(-1)!.error)}`;
+      return `${name} of ${node} fails for ${counted(all.length, "partition")}, and is retried: ${redactedMessageOf(all.at(-1)!.error)}`;
     });
     return [...slow, ...failing];
   }
@@ -247,7 +249,12 @@ export class Hooks {
           this.retries && tasks.some(({ ownershipEpoch }) => ownershipEpoch.state !== "over");
         this.#failures[name]++;
         log.error(
-          { event: "hook-failed", hook: name, partitions: [...tokens.keys()], error: messageOf(error) },
+          {
+            event: "hook-failed",
+            hook: name,
+            partitions: [...tokens.keys()],
+            error: redactedMessageOf(error),
+          },
           `${name} threw; ${isRepeated ? "it will be retried" : "the ownership change continues"}`,
         );
         if (this.retries) return { error };

@@ -96,7 +96,9 @@ describe('with whenHookFails: "retry"', () => {
       outcome: "none",
     });
     expect(broken.inside().warnings).toEqual([
-      "onOwn of broken fails for 64 partitions, and is retried: the database is restarting",
+      expect.stringMatching(
+        /^onOwn of broken fails for 64 partitions, and is retried: Error at .*hooks\.test\.ts/,
+      ),
     ]);
     const sound = await service.member();
     await broken.close();
