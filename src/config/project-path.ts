@@ -11,13 +11,13 @@ const scriptName = "ringcache.main-script";
  * directory, if that is part of a project. Throws OPTION_INVALID, naming `option`, if the choice would be a guess.
  */
 export function resolveFolder(path: string, option: string): string {
-  const here = resolve(path);
-  const project = isAbsolute(path) ? undefined : projectOfScript();
+  if (isAbsolute(path)) return resolve(path);
+  const [cwd, project] = [resolve(), projectOfScript()];
+  const here = resolve(cwd, path);
   if (project === undefined || resolve(project, path) === here) return here;
   const there = resolve(project, path);
   const [found, second] = [here, there].filter((folder) => existsSync(folder));
   if (found !== undefined && second === undefined) return found;
-  const cwd = process.cwd();
   if (found === undefined && (cwd.startsWith(project + sep) || isProject(cwd))) return here;
   const why = found === undefined ? "neither exists" : "both exist";
   throw new RingcacheError(

@@ -315,12 +315,14 @@ test.each(backends)(
   async (backend) => {
     const store = await storeOf(backend);
     await store.terminate();
-    const child = await spawn(store).ready();
+    const child = spawn(store);
+    // A folder that has been replaced by a file needs an operator.
+    const refusal = backend === folder ? "COORDINATION_REFUSED" : null;
+    expect(await child.run("return cache.bindToProcess().then(() => null, ({ code }) => code)")).toBe(
+      refusal,
+    );
     expect(await child.run("return cache.getOrSet('key', () => 'from the source')")).toBe("from the source");
-    await expect(child.run("await cache.get('key')")).rejects.toMatchObject({
-      // A folder that has been replaced by a file needs an operator.
-      code: backend === folder ? "COORDINATION_REFUSED" : "NOT_READY",
-    });
+    await expect(child.run("await cache.get('key')")).rejects.toMatchObject({ code: refusal ?? "NOT_READY" });
     await store.restart();
     await expect.poll(() => child.run("await cache.set('key', 1); return cache.get('key')")).toBe(1);
     const other = await spawn(store).ready();

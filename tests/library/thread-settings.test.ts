@@ -80,7 +80,8 @@ describe("with sslmode=verify-full and a private CA", () => {
     ["DEFAULT_CIPHERS", "", `${tls}.DEFAULT_CIPHERS = 'DHE-DSS-AES128-SHA256';`, /handshake/],
   ])("the thread refuses a server that %s excludes", async (_, flags, code, reason) => {
     const child = await spawn(24, options(), [...inEnvironment(flags), `NODE_EXTRA_CA_CERTS=${ca}`]);
-    await child.run(`${code} await cache.bindToProcess()`);
+    const bound = child.run(`${code} await cache.bindToProcess()`);
+    await expect(bound).rejects.toMatchObject({ code: "COORDINATION_REFUSED" });
     await expect.poll(() => child.run("return seen.warnings.join()")).toMatch(reason);
   });
 });
