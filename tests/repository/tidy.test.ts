@@ -231,6 +231,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   // These run before the node serves requests, so a failure only aborts startup.
   const atTheStart = [
     "src/cli/args/environment.ts",
+    "src/config/project-path.ts",
     "src/config/variables/variable.ts",
     "src/cli/main.ts",
     "src/cli/node/heap.ts",
@@ -283,6 +284,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
     "src/library/thread/application/worker.ts",
     "src/library/thread/node/program.ts",
     "src/library/node/main-thread-node.ts",
+    "src/library/shared-node.ts",
   );
   // It handles each setting's failure.
   prepared.push("src/library/thread/shared/network-defaults.ts");
