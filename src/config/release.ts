@@ -55,6 +55,8 @@ export interface About {
   readonly machine?: string;
   /** Equal for nodes that end with the same process. If absent, the node is alone. */
   readonly process?: string;
+  /** The node ends with a worker thread of its application. */
+  readonly isWorker?: true;
   /** Absent in what releases before 0.3.0 have stored. */
   readonly kind?: NodeKind;
   /** The link protection that the node is configured for. Absent if it supports only plaintext links. */

@@ -156,7 +156,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Ties the cache to its process. On SIGTERM and SIGINT it hands its entries over before the application's own
    * listeners run, or before the process exits if there are none; `sharedCache` does that anyway. Resolves when another
    * process can be stopped safely, and reports that to PM2 and `node:cluster`. Await it before the application listens.
-   * It also resolves in an outage: see "Starting during an outage" in `docs/reference/lifecycle.md`.
+   * Rejects on a permanent error, such as COORDINATION_REFUSED. For outages, see "Starting during an outage" in `docs/reference/lifecycle.md`.
    *
    * @example
    * await cache.bindToProcess({ reportReady: false });

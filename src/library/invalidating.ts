@@ -3,6 +3,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { described, requireBoolean, requireOptions } from "../config/options.ts";
+import { noBytes } from "../engine/keyspace/limits.ts";
 import { Code, everyPartition, type Operation, operation } from "../engine/keyspace/operation.ts";
 import { selectorOf } from "../engine/keyspace/selectors.ts";
 import { clearOf } from "../engine/operations/databases.ts";
@@ -76,24 +77,21 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
     throw new RingcacheError("OPTION_INVALID", message);
   }
   if (all) host.counters.clear(prefix);
-  const invalidate = (): Promise<void> => {
-    const part =
-      all && prefix === ""
-        ? clearOf(0)
-        : operation(Code.invalidate, [], { flags: clearKindOf(scope, options), name });
-    return host.removing(options, (removal) => invalidateAllPartitions(scope, removal, part, options));
-  };
-  // The kind depends on the feature level.
-  if (all || host.handle.joining === undefined) return invalidate();
-  return host.unsent.after(scope.joined(options), invalidate);
+  const part = clearOperationOf(scope, name, options);
+  return host.removing(options, (removal) => invalidateAllPartitions(scope, removal, part, options));
 }
 
-function clearKindOf({ host, policy, prefix }: Scope<unknown>, { all, only }: ClearOptions): number {
-  if (all === true) return Invalidation.clear;
-  if (policy.evict === false && only === undefined)
-    return host.hasLevel10 ? ClearRule.withExempt : Invalidation.clear;
+function clearOperationOf({ policy }: Scope<unknown>, name: Buffer, { all, only }: ClearOptions): Operation {
+  if (all === true)
+    return name.length === 0
+      ? clearOf(0)
+      : operation(Code.invalidate, [], { flags: Invalidation.clear, name });
+  const withRule = (flags: Invalidation, rule: number): Operation =>
+    operation(Code.invalidate, [], { flags, name, isReported: noBytes, rule: Buffer.of(rule) });
+  if (policy.evict === false && only === undefined) return withRule(Invalidation.clear, ClearRule.withExempt);
+  if (name.length === 0) return withRule(Invalidation.clearCached, ClearRule.libraryOnly);
   // A namespace owns its prefix, whoever has written the keys.
-  return prefix === "" && host.hasLevel10 ? ClearRule.libraryOnly : Invalidation.clearCached;
+  return operation(Code.invalidate, [], { flags: Invalidation.clearCached, name });
 }
 
 /** Sends the invalidation even if a circuit is open, so that it reaches the available partitions. */

@@ -1,9 +1,11 @@
 import { beforeAll, describe, expect, test, vi } from "vitest";
 import { entryPoints } from "../../tests/support/entry-points.ts";
+import { fromNow } from "../engine/keyspace/expiry.ts";
 import { Code, operation } from "../engine/keyspace/operation.ts";
 import { type Cache, createCache, Embedded } from "../index.ts";
 import { createTestCache } from "../testing.ts";
 import { settledBatch } from "./encoding/results.ts";
+import { queryBackendMethod } from "./query-backend.ts";
 
 const names = Array.from({ length: 600 }, (_, i) => `key ${i}`);
 
@@ -198,7 +200,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
         name,
       ).toEqual([
         [1, ["default"]],
-        [1, ["own"]],
+        [1, ["default", "own"]],
       ]);
       await tagged.expire(name);
       expect(await tagged.entry(name), name).toMatchObject({ value: 1, isStale: true });
@@ -225,7 +227,9 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     expect(second.token > first.token).toBe(true);
     expect([await first.release(), await first.renew()]).toEqual([false, false]);
     // Simulates a renewal whose response was lost: the version changes without the holder's knowledge.
-    await a!.touch("lock:job", "5m");
+    const touch = operation(Code.expire, [Buffer.from("lock:job")], { expiry: fromNow(300_000) });
+    const { handle } = Object(a)[queryBackendMethod](9).host;
+    await new Promise((resolve) => handle.execute(touch, resolve));
     expect(await second.release()).toBe(true);
     expect(await a!.has("lock:job")).toBe(false);
   });
@@ -332,7 +336,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     });
     await both.set("1", { ...value, bytes: new Uint8Array(5_000) });
     expect((await both.get("1"))?.bytes).toHaveLength(5_000);
-    await expect(a!.set("big", 1n)).rejects.toMatchObject({ code: "FIELD_INVALID" });
+    await expect(a!.set("pattern", /a/)).rejects.toMatchObject({ code: "FIELD_INVALID" });
     await expect(structured.set("f", { f() {} } as never)).rejects.toMatchObject({ code: "FIELD_INVALID" });
     expect(() => a!.namespace("x", { serializer: "yaml" as "json" })).toThrow(
       /^serializer must be one of json/,

@@ -4,7 +4,7 @@ import { initialFrequencyOf } from "./counter-evictor.ts";
 import { databaseOf } from "./databases.ts";
 import type { Entries } from "./entries.ts";
 import type { Evictor } from "./evictor.ts";
-import { Flag, hasIdleAt, isLarge, opaqueFlags, staleMsAt, tagsAt } from "./extension.ts";
+import { Flag, hasIdleAt, isLarge, opaqueFlags, staleMsAt, tagsAt, timeBytes } from "./extension.ts";
 import { hashOf } from "./hash.ts";
 import { digitsMax, minus, smallIntegerAt, zero } from "./integer.ts";
 import { type Invalidations, Verdict } from "./invalidations.ts";
@@ -175,9 +175,10 @@ export class Access {
     return staleMsAt(bytes, at + headerBytesOf(bytes[at]!) + keyLengthAt(bytes, at));
   }
 
-  /** Whether the record has no flags and stores its value inline. */
+  /** Whether the record stores its value inline, and has no flags except for an extension with one time. */
   isPlain(ref: number): boolean {
-    return (this.segments.bytesOf(ref)[this.segments.placeOf(ref)]! & (Mark.flags | Mark.own)) === 0;
+    const marks = this.segments.bytesOf(ref)[this.segments.placeOf(ref)]!;
+    return (marks & Mark.own) === 0 && ((marks & Mark.flags) === 0 || this.flagsOf(ref) === 1 + timeBytes);
   }
 
   flagsOf(ref: number): number {

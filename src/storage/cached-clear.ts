@@ -7,12 +7,12 @@ import { globOf } from "../input/glob.ts";
 import { clearingDatabaseOf, clientKey } from "./databases.ts";
 import { Flag, isKept } from "./extension.ts";
 
-/** Changes what a clear of cached values covers. A request has it in place of `Invalidation.clearCached`. The numbers are stored. */
+/** Changes what a clear of cached values covers. The numbers are on the wire and on disks. */
 export const ClearRule = {
   /** Keeps the keys of Redis and HTTP clients, which have no extension. The library gives all its values one. */
-  libraryOnly: 6,
+  libraryOnly: 1,
   /** Also removes exempt entries. */
-  withExempt: 7,
+  withExempt: 2,
 } as const;
 
 export function cachedClearName(prefix: Buffer, patterns: readonly string[], rule?: number): Buffer {

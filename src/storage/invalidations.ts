@@ -6,7 +6,7 @@
  */
 
 import { crc32 } from "node:zlib";
-import { CachedValues, ClearRule, clearedPrefixOf, sparedPatternsOf } from "./cached-clear.ts";
+import { CachedValues, clearedPrefixOf, sparedPatternsOf } from "./cached-clear.ts";
 import { backedDatabase, clearingDatabaseOf, databaseCount, databaseOf } from "./databases.ts";
 import { Flag } from "./extension.ts";
 
@@ -37,7 +37,6 @@ export const clearKinds: readonly number[] = [
   Invalidation.clear,
   Invalidation.clearDatabase,
   Invalidation.clearCached,
-  ...Object.values(ClearRule),
 ];
 
 /** An entry's state after applying the invalidations. */
@@ -81,7 +80,7 @@ export class Invalidations {
 
   /** Whether a prefix or database was cleared, which may affect almost all entries. */
   get hasCleared(): boolean {
-    return clearKinds.some((kind) => (this.#rows.get(kind as Invalidation)?.size ?? 0) > 0);
+    return clearKinds.some((kind) => this.#rows.get(kind as Invalidation)!.size > 0);
   }
 
   /** Whether the latest write has added a marker for all tags or keys, as an overflow does. */

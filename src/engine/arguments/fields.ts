@@ -137,6 +137,8 @@ export const operationFields = {
     name: "value",
     /** Empty. Its presence tells watchers of a clear even if the partition is empty. */
     isReported: "value?",
+    /** One byte, a `ClearRule`. Below feature level 10, the owner ignores it. */
+    rule: "value?",
   },
   invalidateTags: { flags, tags: "value[]" },
   inPartitions: { bitmap: "value" },

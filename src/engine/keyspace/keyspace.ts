@@ -64,6 +64,8 @@ export interface KeyspaceHost {
   hasUnsavedRoom?(partition: number, sizeBytes: number): boolean;
   /** Whether the whole cluster is stopping, or may yield to another. */
   mayLoseEntries?(): boolean;
+  /** See `config/release.ts`. Default: true. */
+  hasLevel10?(): boolean;
 }
 
 /** Shared, so it must stay empty: a request's first effect replaces it with a new array. */
@@ -188,7 +190,7 @@ export class Keyspace {
     return access.flags === 0 ? this.#value : this.#readFlagged(key);
   }
 
-  /** As {@link read}, outside a request. Undefined, and not counted, if the entry is large or has flags. */
+  /** As {@link read}, outside a request. Undefined, and not counted, unless `Access.isPlain` holds. */
   readPlain(key: Key, nowMs: number): Span | null | undefined {
     if (isReserved(key)) return undefined;
     const { access } = this.store;
@@ -200,7 +202,8 @@ export class Keyspace {
     }
     this.hits++;
     access.use(ref);
-    return access.valueInto(this.#value, ref);
+    access.valueInto(this.#value, ref).from += access.flagsOf(ref);
+    return this.#value;
   }
 
   /**

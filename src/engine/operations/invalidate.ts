@@ -5,7 +5,7 @@
  * Without a match there is no write. The reply still waits as a read of the whole partition does, because an entry may be
  * missing only through a write that isn't visible yet.
  */
-import { ClearRule, cachedClearName } from "../../storage/cached-clear.ts";
+import { cachedClearName } from "../../storage/cached-clear.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
 import { clearKinds, Invalidation } from "../../storage/invalidations.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
@@ -64,7 +64,7 @@ export function mayMatch(store: PartitionStore, isWatched: boolean, { values, fl
     : store.mayHavePrefix(values[At.invalidate.name]!);
 }
 
-/** Flags: an {@link Invalidation} or a {@link ClearRule}. */
+/** Flags: an {@link Invalidation}. */
 export const invalidate: Execute = (space, request) => {
   const { values, flags } = request;
   if (!clearKinds.includes(flags)) return invalidateTags(space, request);
@@ -73,9 +73,8 @@ export const invalidate: Execute = (space, request) => {
   if (space.changes > 0) return followsWrite;
   const { isWatched, loads, store } = space;
   if (loads.isEmpty && !mayMatch(store, isWatched, request)) return 0;
-  if (flags === Invalidation.clearCached) return clearCached(space, name);
-  if (flags === ClearRule.libraryOnly || flags === ClearRule.withExempt)
-    return clearCached(space, name, flags);
+  const rule = space.host?.hasLevel10?.() === false ? undefined : values[At.invalidate.rule]?.buffer[0];
+  if (flags === Invalidation.clearCached || rule !== undefined) return clearCached(space, name, rule);
   const isNamespace = flags === Invalidation.clear && name.length > 0;
   // An overflow would clear every database.
   if (isNamespace && store.hasOtherDatabases && store.invalidations.overflows(flags, name.toString("latin1")))

@@ -42,7 +42,7 @@ const released: readonly (readonly [code: number, name: string, form: string, fi
   ],
   [31, "find", "o", "flags"],
   [32, "outdate", "", ""],
-  [33, "invalidate", "fv", "flags name isReported?"],
+  [33, "invalidate", "fv", "flags name isReported? rule?"],
   [34, "load", "fnnnnnv", "flags call lifeMs waitMs eager reader holder"],
   [35, "abandon", "fnnnv", "flags ownershipEpoch id backoffMs message cause?"],
   [36, "nearFind", "no", "reader flags"],

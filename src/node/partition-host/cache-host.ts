@@ -7,6 +7,7 @@ import { EventEmitter } from "node:events";
 import { RingcacheError } from "../../base/errors.ts";
 import { spareMemoryBytes } from "../../base/machine.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { hasLevel10 } from "../../config/release.ts";
 import type { ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
 import { unrestorableTagBytes } from "../../engine/keyspace/unrestorable-tag.ts";
@@ -169,6 +170,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       tokenBase: () => tokenBaseOf(ring.map),
       hasUnsavedRoom: (partition, sizeBytes) =>
         this.#pressure.hasUnsavedRoom(partitions.get(partition), sizeBytes),
+      hasLevel10: () => hasLevel10(ring.featureLevel),
       mayLoseEntries: () => mayLoseEntries(ring.map),
       isMemoryFull: (owned) => this.#pressure.isFull(owned),
       isDiskFull: (owned) => this.#pressure.isDiskFull(owned),

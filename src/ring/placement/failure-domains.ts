@@ -25,7 +25,7 @@ export function processesOf(members: readonly Member[]): Int32Array | undefined 
  */
 export function workersOf(members: readonly Member[]): Set<Member> {
   const staying = members.filter(({ leaving }) => !leaving);
-  const isWorker = (member: Member): boolean => "isWorker" in aboutOf(member);
+  const isWorker = (member: Member): boolean => aboutOf(member).isWorker === true;
   const withMain = new Set(staying.filter((one) => !isWorker(one)).map((one) => aboutOf(one).process));
   return new Set(staying.filter((one) => isWorker(one) && withMain.has(aboutOf(one).process)));
 }

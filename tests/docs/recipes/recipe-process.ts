@@ -60,8 +60,8 @@ export class RecipeProcess {
     return [...lines].reduce((sum, [, count]) => sum + Number(count), 0);
   }
 
-  keys(): Promise<string[]> {
-    return this.evaluate("(await import('node:stream')).Readable.from(cache.keys()).toArray()");
+  keys(of = "cache"): Promise<string[]> {
+    return this.evaluate(`(await import('node:stream')).Readable.from(${of}.keys()).toArray()`);
   }
 }
 
@@ -98,3 +98,7 @@ export async function twoProcessesIn(
   for (const each of [one, other]) await expect.poll(() => each.evaluate(isBalanced)).toBe(true);
   return [one, other];
 }
+
+/** An expression for the entries of a recipe's session store, which the cache's own methods refuse. */
+export const sessions =
+  'cache.namespace("session", { [Symbol.for("ringcache.adapterOption")]: { holdsSessions: true } })';

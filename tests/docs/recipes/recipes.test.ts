@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { freePort } from "../../support/free-port.ts";
 import { recipe } from "../../support/recipes.ts";
 import { expectTtl } from "./expectations.ts";
-import { projectOf, RecipeProcess, twoProcesses } from "./recipe-process.ts";
+import { projectOf, RecipeProcess, sessions, twoProcesses } from "./recipe-process.ts";
 
 async function send(method: string, url: string, cookie = "") {
   const response = await fetch(url, { method, headers: { cookie } });
@@ -113,7 +113,7 @@ test.each([
     const [first, second] = [await one.listen(), await other.listen()];
     expect(await send("GET", first)).toMatchObject({ status: 200, body: "{}", cookie: undefined });
     expect(await send("POST", `${first}/logout`)).toMatchObject({ status: 200, cookie: undefined });
-    expect(await one.keys()).toEqual([]);
+    expect(await one.keys(sessions)).toEqual([]);
 
     for (const [route, sessionsLeft] of [
       ["logout", 0],
@@ -128,7 +128,7 @@ test.each([
       await one.evaluate("finish(), delete globalThis.finish");
       expect(await slow).toMatchObject({ status: 200, body: "alice" });
       for (const origin of [first, second]) expect((await send("GET", origin, cookie)).body).toBe("{}");
-      expect(await one.keys()).toHaveLength(sessionsLeft);
+      expect(await one.keys(sessions)).toHaveLength(sessionsLeft);
     }
   },
 );

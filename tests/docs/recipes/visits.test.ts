@@ -1,7 +1,7 @@
 /** What the visitors of an application with sessions, a rate limit and a cached query cost, in real processes. */
 import { expect, test } from "vitest";
 import { recipe } from "../../support/recipes.ts";
-import { type RecipeProcess, twoProcesses } from "./recipe-process.ts";
+import { type RecipeProcess, sessions, twoProcesses } from "./recipe-process.ts";
 
 const dayMs = 86_400_000;
 
@@ -31,9 +31,6 @@ async function getPages(origin: string, count: number, cookie?: string): Promise
 }
 
 /** As if the user's last request was an hour ago. */
-/** The cache's own methods refuse the keys of sessions. */
-const sessions =
-  'cache.namespace("session", { [Symbol.for("ringcache.adapterOption")]: { holdsSessions: true } })';
 const age = (app: RecipeProcess, key: string) => app.evaluate(`${sessions}.touch("${key}", "23h")`);
 const isRenewed = (app: RecipeProcess, key: string) =>
   app.evaluate(

@@ -34,7 +34,7 @@ export async function entriesOn(disk: SimDisk, partitions: number): Promise<stri
     async preserve() {},
   });
   await sim.settle(recovery.read(), 60_000);
-  const entries = [...loader.replicas.values()].flatMap(({ store }) => contentsOf(store));
+  const entries = [...loader.replicas.values()].flatMap(({ store }) => contentsOf(store, false));
   for (const path of atticFilesOf(disk).filter((name) => !name.endsWith(".log"))) {
     const [store, bytes] = [stores.create(), disk.content(path)];
     const reader = new BackupReader(path, {
@@ -43,7 +43,7 @@ export async function entriesOn(disk: SimDisk, partitions: number): Promise<stri
       image: (image) => store.apply(image),
     });
     await reader.read({ read: async (into, from) => bytes.copy(into, 0, from) });
-    entries.push(...contentsOf(store));
+    entries.push(...contentsOf(store, false));
   }
   return entries;
 }
