@@ -77,7 +77,7 @@ export const suitesByPath = {
   "src/node/partition-host/": [...memory, ...ownedState],
   "src/node/routing/": [
     ...inTests("cluster", "network/broken-links", "limits/overload"),
-    "tests/redis/routed-reads",
+    ...inTests("redis", "routed-reads", "order"),
   ],
   "src/node/replication/": [...persistence, ...memory],
   "src/node/transactions/": ["tests/redis/"],

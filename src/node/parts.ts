@@ -24,6 +24,7 @@ import { ReplicaReader } from "./replica-reads/replica-reader.ts";
 import { serveOperations } from "./routing/responders.ts";
 import { Router } from "./routing/router.ts";
 import { OperationTraces } from "./routing/traces.ts";
+import { ReservationGrantor } from "./transactions/reservation-grantor.ts";
 import { Watches } from "./watches/watches.ts";
 
 const lostMessage =
@@ -34,6 +35,7 @@ export interface NodeParts extends CountedParts {
   readonly ring: Ring;
   readonly watches: Watches;
   readonly maps: RecentMaps;
+  readonly reservations: ReservationGrantor;
 }
 
 /** `base`: the parts that exist first: the ring needs the disk, and the disk needs the stores. */
@@ -59,6 +61,7 @@ export function createParts(
   const replicas = new ReplicaReader({ ...context, replicas: host.replicas, near, isThrifty: isThread });
   const router = new Router({ ...context, counters, traces, buffersBytes, replicas, windows: host.windows });
   serveOperations(router);
+  const reservations = new ReservationGrantor(router);
   new LeaseGrantor(ring, runtime, partitions);
   const maps = new RecentMaps(ring);
   const certificates = certificateWatchOf(options);
@@ -66,7 +69,7 @@ export function createParts(
   const unsaved = (): readonly UnsavedReport[] =>
     stores.memory.unsavedBytes === 0 ? [] : unsavedOf(partitions, runtime.wallMs());
   const reported = { budget, counters, namespaces, maps, certificates, fileWarnings, unsaved };
-  const parts = { ...base, ...reported, near, partitions, readers, watches, host, router };
+  const parts = { ...base, ...reported, near, partitions, readers, watches, host, router, reservations };
   connect(parts, options);
   limitBuffers(parts);
   return parts;
@@ -80,6 +83,7 @@ export async function closeParts(parts: NodeParts, runtime: Runtime): Promise<vo
   // afterwards: a checkpoint that missed a replica would drop it from the disk.
   const saved = parts.persistence?.close();
   parts.router.close();
+  parts.reservations.close();
   parts.partitions.removeAll(new RingcacheError("CLOSED", "the node was closed", { outcome: "unknown" }));
   parts.host.close();
   parts.readers.close();

@@ -1,4 +1,4 @@
-/** Tests in virtual time which operations wait for slot locks, and for how long. */
+/** Tests in virtual time which operations wait for slot locks and reservations, and for how long. */
 import { beforeEach, expect, test } from "vitest";
 import { Code, ofKey, operation } from "../../src/engine/keyspace/operation.ts";
 import { RedisClient } from "../simulation/clients/redis-client.ts";
@@ -190,3 +190,60 @@ test("a batched write doesn't wait for a locked key in the same batch, and each 
   expect(await soon(blocked)).toEqual([1, 2]);
   expect(await soon(increment(k2))).toBe(3);
 });
+
+const times = (count: number, ...commands: string[]): string[] => Array(count).fill(commands).flat();
+
+async function msOf(promise: Promise<unknown>): Promise<number> {
+  const fromMs = sim.nowMs;
+  await sim.settle(promise, 60_000);
+  return sim.nowMs - fromMs;
+}
+
+test("a pipeline across owners takes a few round trips, also with MGET and DEL", async () => {
+  const oneMs = await msOf(send(n1, `SET ${k2} 1`));
+  const commands = times(40, `INCR ${k2}`, `GET ${k3}`, `SET ${k1} x`, `MGET ${k2} ${k3}`, `DEL ${k1} ${k3}`);
+  expect(await msOf(send(n1, ...commands))).toBeLessThan(10 * oneMs);
+});
+
+test("the commands of a pipeline don't each wait a deadline for the same slot", async () => {
+  const held = await hold(n3, k2);
+  let reply: string | undefined;
+  void send(n1, ...times(10, `GET ${k2}`, `INCR ${k3}`)).then((text) => {
+    reply = text;
+  });
+  for (const endMs = sim.nowMs + 1.5 * n1.cache!.requestDeadlineMs; sim.nowMs < endMs; await wait(soonMs))
+    await read(held, k2);
+  expect(reply).toBe("10");
+});
+
+/** Resolves when n1 has reserved a slot of n2. */
+async function reserve(): Promise<void> {
+  void send(n1, ...times(2, `INCR ${k2}`, `INCR ${k3}`));
+  expect(await sim.runUntil(() => n2.cache!.transactions.isLocked(Buffer.from(k2)), soonMs)).toBe(true);
+}
+
+test.each<[string, number, () => void]>([
+  ["has died", soonMs, () => cluster.kill(n1)],
+  ["has lost its link", soonMs, () => cluster.network.reset(n1.id, n2.id)],
+  ["hangs", 1.2 * leaseMs, () => n1.process.pause()],
+])("a reservation ends if its node %s", async (_, withinMs, fail) => {
+  await reserve();
+  fail();
+  expect(await sim.settle(send(n2, `SET ${k2} 0`), withinMs)).toBe("OK");
+});
+
+test.each(["GET $2", "MGET $2 $3", "DEL $2 $3", "MSET $2 1 $3 1"])(
+  "%s waits for another node's reservation",
+  async (command) => {
+    await reserve();
+    n1.process.pause();
+    let hasReply = false;
+    const replied = send(n3, command.replace("$2", k2).replace("$3", k3)).then(() => {
+      hasReply = true;
+    });
+    await wait(50);
+    expect(hasReply).toBe(false);
+    n1.process.resume();
+    await soon(replied);
+  },
+);

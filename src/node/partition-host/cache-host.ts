@@ -398,7 +398,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     const owned = this.#options.partitions.find(partition);
     if (owned === undefined) return undefined;
     const drained = owned.drainLocks();
-    return owned.locks.isEmpty ? undefined : drained;
+    return owned.locks.isFree ? undefined : drained;
   }
 
   async seal(partition: number): Promise<void> {

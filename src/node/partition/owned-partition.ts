@@ -294,7 +294,7 @@ export class OwnedPartition implements StreamOwner {
   ): boolean {
     const { data } = this;
     if (this.sweeps?.isSleeping === true) this.sweeps.wake(this);
-    if (this.locks.blocks(request)) return this.#refuse(to, number, "OVERLOADED");
+    if (this.locks.blocks(request, true)) return this.#refuse(to, number, "OVERLOADED");
     const locking = lockOperationOf(request);
     if (locking !== undefined && partsOf(request).length === 1)
       return this.#changeLock(locking, request, to, number, wallMs);
@@ -357,10 +357,10 @@ export class OwnedPartition implements StreamOwner {
     return answerNow(to, number, [readsClock ? this.#space.scriptClock.earliestFor(lock.slots) : 1]);
   }
 
-  /** Stops granting slot locks, and resolves when none is held. */
+  /** Stops granting slot locks and reservations, and resolves when none is held. */
   async drainLocks(): Promise<void> {
     this.locks.isDraining = true;
-    await this.until(() => this.locks.isEmpty);
+    await this.until(() => this.locks.isFree);
   }
 
   #execute(request: Request, to: Listener, number: number, execution: Execution): boolean {

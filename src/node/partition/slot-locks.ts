@@ -1,5 +1,5 @@
 /**
- * The slot locks of one owned partition. They exist only in the owner's memory. Blocked requests wait in the router's
+ * The slot locks and reservations of one owned partition. They exist only in the owner's memory. Blocked requests wait in the router's
  * waiting room, which retries them in arrival order whenever a lock is released.
  */
 import { invariant } from "../../base/invariant.ts";
@@ -16,8 +16,10 @@ import {
   holderOf,
   LockMode,
   lockOperationOf,
+  modeOf,
   optionsIn,
   refused,
+  sharedFlag,
   slotsOf,
   slotsToLock,
   TokenFlag,
@@ -31,6 +33,8 @@ export interface SlotLock {
   readonly name: string;
   readonly token: number;
   readonly slots: Set<number>;
+  /** Its slots count as reserved for reading, instead of locked. */
+  readonly isShared: boolean;
   /** The partition's clock stands still for the holder, so its keys don't expire. */
   readonly nowMs: number;
   /** The partition's LSN when the lock was granted. */
@@ -42,6 +46,16 @@ export interface SlotLock {
   /** A request to extend it has had to wait. */
   hasQueued: boolean;
 }
+
+/** The reservations and shared locks on one slot. */
+interface Reserved {
+  count: number;
+  /** The node that has them all, or {@link several}. */
+  origin: string;
+  hasWrites: boolean;
+}
+
+const several = "";
 
 export interface SlotLocksOptions {
   /** The ownership epoch. */
@@ -59,6 +73,7 @@ export class SlotLocks {
   readonly #options: SlotLocksOptions;
   readonly #byName = new Map<string, SlotLock>();
   readonly #bySlot = new Map<number, SlotLock>();
+  readonly #reserved = new Map<number, Reserved>();
   /** Slots that blocked requests need. Later locks queue behind them, so that wide requests don't starve. */
   readonly #wanted = new Set<number>();
   /** Locks whose release overtook their request. */
@@ -76,6 +91,43 @@ export class SlotLocks {
     return !this.isEmpty && overlaps(this.#bySlot, slot);
   }
 
+  /** Whether the slot is locked or reserved. */
+  isTaken(slot: number): boolean {
+    return this.isLocked(slot) || (this.#reserved.size > 0 && overlaps(this.#reserved, slot));
+  }
+
+  /** Whether no slot is locked or reserved. */
+  get isFree(): boolean {
+    return this.isEmpty && this.#reserved.size === 0;
+  }
+
+  /** Readers share a slot, and so do the reservations of one `origin`, whose router orders their requests. */
+  mayReserve(slot: number, isWrite: boolean, origin: string): boolean {
+    if (this.isDraining || this.isLocked(slot) || (this.#wanted.size > 0 && overlaps(this.#wanted, slot)))
+      return false;
+    const reserved = this.#reserved.get(slot);
+    return reserved === undefined || !(isWrite || reserved.hasWrites) || reserved.origin === origin;
+  }
+
+  reserve(slot: number, isWrite: boolean, origin: string): void {
+    const reserved = this.#reserved.get(slot);
+    if (reserved === undefined) this.#reserved.set(slot, { count: 1, origin, hasWrites: isWrite });
+    else {
+      reserved.count++;
+      reserved.hasWrites ||= isWrite;
+      if (reserved.origin !== origin) reserved.origin = several;
+    }
+  }
+
+  unreserve(slot: number): void {
+    if (this.#leave(slot) && (this.#wanted.size > 0 || this.isDraining)) this.#wake();
+  }
+
+  /** Returns whether that was the slot's last reservation. */
+  #leave(slot: number): boolean {
+    return --this.#reserved.get(slot)!.count === 0 && this.#reserved.delete(slot);
+  }
+
   /** No write up to this one was made under a lock that is still held. */
   get unlockedLsn(): number {
     // Locks are in the order in which they were granted.
@@ -89,24 +141,34 @@ export class SlotLocks {
     return untilMs;
   }
 
-  /** Whether the request has to wait before it is submitted. If so, it now has a place in the queue. */
-  blocks(request: Request): boolean {
-    return (!this.isEmpty || this.isDraining) && this.#blocks(request);
+  /** Whether the request has to wait before it is submitted. If so, it now has a place in the queue. `isReserved`: it passes reservations. */
+  blocks(request: Request, isReserved = false): boolean {
+    const mayBlock = !this.isEmpty || this.isDraining || (this.#reserved.size > 0 && !isReserved);
+    return mayBlock && this.#blocks(request, isReserved);
   }
 
-  #blocks(request: Request): boolean {
+  #blocks(request: Request, isReserved: boolean): boolean {
     const first = lockOperationOf(request);
     if (first === undefined) {
       const slots = slotsOf(request);
+      if (!isReserved && this.#meetsReservation(slots, mayChange(request))) return this.#want(slots);
       return slots.some((slot) => this.isLocked(slot)) && this.#want(slots);
     }
-    if (first.code !== Code.lock || first.flags === LockMode.try) return false;
+    if (first.code !== Code.lock || modeOf(first) === LockMode.try) return false;
     const held = this.#byName.get(nameIn(first));
-    if (this.isDraining && held === undefined) return first.flags === LockMode.wait;
+    if (this.isDraining && held === undefined) return modeOf(first) === LockMode.wait;
     const slots = slotsToLock(first);
-    if (!this.#conflicts(slots, held)) return false;
+    if (!this.#conflicts(slots, held, isShared(first))) return false;
     if (held !== undefined) held.hasQueued = true;
     return this.#want(slots);
+  }
+
+  #meetsReservation(slots: readonly number[], isWrite: boolean): boolean {
+    const conflicts = (reserved: Reserved | undefined): boolean =>
+      reserved !== undefined && (isWrite || reserved.hasWrites);
+    return slots.some((slot) =>
+      slot === allSlots ? [...this.#reserved.values()].some(conflicts) : conflicts(this.#reserved.get(slot)),
+    );
   }
 
   /** Returns the token, or `refused`. `nowMs`: on the partition's clock. `lsn`: its last write. */
@@ -115,9 +177,9 @@ export class SlotLocks {
     const slots = slotsToLock(operation);
     const held = this.#byName.get(name);
     if (held === undefined && (this.isDraining || this.#cancelled.has(name))) return refused;
-    if (operation.flags !== LockMode.try && holderOf(name) === this.#deadHolder) return refused;
-    if (this.#conflicts(slots, held)) return refused;
-    const lock = held ?? this.#grant(name, nowMs, lsn, operation.numbers[At.lock.leaseMs]!);
+    if (modeOf(operation) !== LockMode.try && holderOf(name) === this.#deadHolder) return refused;
+    if (this.#conflicts(slots, held, isShared(operation))) return refused;
+    const lock = held ?? this.#grant(operation, nowMs, lsn);
     this.#extend(lock, slots);
     return lock.token;
   }
@@ -143,7 +205,7 @@ export class SlotLocks {
     const isLong = (flags & TokenFlag.long) !== 0;
     if (!lock.slots.has(allSlots) && !slots.every((slot) => lock.slots.has(slot))) {
       if (!isLong) return refused;
-      if (this.#conflicts(slots, lock)) return Declined.conflict;
+      if (this.#conflicts(slots, lock, lock.isShared)) return Declined.conflict;
       this.#extend(lock, slots);
     }
     if (timeMicros > 0 && timeMicros < this.#options.clock.earliestFor(slots)) return Declined.staleTime;
@@ -174,22 +236,23 @@ export class SlotLocks {
     for (const { undo } of this.#byName.values()) undo.discard();
   }
 
-  #grant(name: string, nowMs: number, lsn: number, leaseMs: number): SlotLock {
+  #grant(operation: Operation, nowMs: number, lsn: number): SlotLock {
     invariant(!this.isDraining, "a lock was granted during a handover");
     const { since, newUndoLog } = this.#options;
     const token = since * tokensPerEpoch + (this.#grants++ % tokensPerEpoch) + 1;
     const lock: SlotLock = {
-      name,
+      name: nameIn(operation),
       token,
       slots: new Set(),
+      isShared: isShared(operation),
       nowMs,
       lsn,
       undo: newUndoLog(),
-      leaseMs,
+      leaseMs: operation.numbers[At.lock.leaseMs]!,
       idleSinceMs: undefined,
       hasQueued: false,
     };
-    this.#byName.set(name, lock);
+    this.#byName.set(lock.name, lock);
     this.isEmpty = false;
     return lock;
   }
@@ -197,13 +260,15 @@ export class SlotLocks {
   #extend(lock: SlotLock, slots: readonly number[]): void {
     for (const slot of slots) {
       invariant((this.#bySlot.get(slot) ?? lock) === lock, "a slot was locked by two holders");
+      if (!lock.isShared) this.#bySlot.set(slot, lock);
+      else if (!lock.slots.has(slot)) this.reserve(slot, false, several);
       lock.slots.add(slot);
-      this.#bySlot.set(slot, lock);
     }
   }
 
   /** A holder doesn't queue behind waiters, because they may be waiting for it. */
-  #conflicts(slots: readonly number[], held: SlotLock | undefined): boolean {
+  #conflicts(slots: readonly number[], held: SlotLock | undefined, isShared: boolean): boolean {
+    if (this.#reserved.size > 0 && this.#meetsReservation(slots, !isShared)) return true;
     if (held === undefined) return slots.some((slot) => this.isLocked(slot) || overlaps(this.#wanted, slot));
     return slots.some((slot) =>
       slot === allSlots ? this.#byName.size > 1 : (this.#bySlot.get(slot) ?? held) !== held,
@@ -215,16 +280,27 @@ export class SlotLocks {
     return true;
   }
 
-  #release({ name, slots, undo }: SlotLock): void {
+  #release({ name, slots, isShared, undo }: SlotLock): void {
     undo.discard();
     this.#byName.delete(name);
-    for (const slot of slots) this.#bySlot.delete(slot);
+    for (const slot of slots) {
+      if (isShared) this.#leave(slot);
+      else this.#bySlot.delete(slot);
+    }
     this.isEmpty = this.#byName.size === 0;
     invariant(!this.isEmpty || this.#bySlot.size === 0, "a slot is locked without a holder");
+    this.#wake();
+  }
+
+  #wake(): void {
     // Requests that are still blocked add their slots again, in order.
     if (this.#wanted.size > 0) this.#wanted.clear();
     this.#options.released();
   }
+}
+
+function isShared({ flags }: Operation): boolean {
+  return (flags & sharedFlag) !== 0;
 }
 
 function nameIn({ code, values }: Operation): string {

@@ -35,14 +35,17 @@ export const recordBytesMax: number = 32 * 1024;
 export const resultHeaderBytes = 3;
 export const refusalBytes = 9;
 
-const Has = { after: 1, keepsResult: 2, trace: 4, origin: 8 } as const;
+const Has = { after: 1, keepsResult: 2, trace: 4, origin: 8, reservation: 16 } as const;
 const recordHeaderBytes = 13;
 const operationHeaderBytes = 8;
 /** Room for the predecessor's index, an atomic batch's count, and the lengths of a trace context and an origin. */
 const optionalBytesMax = 9;
 const none: readonly never[] = [];
 
-export type FrameRecord = Pick<SentRequest, "request" | "partition" | "sequence" | "trace" | "origin">;
+export type FrameRecord = Pick<
+  SentRequest,
+  "request" | "partition" | "sequence" | "trace" | "origin" | "isReserved"
+>;
 
 /** An upper bound. */
 export function recordSizeBytes(request: Request, trace: Buffer | undefined, origin: string): number {
@@ -77,7 +80,8 @@ export function putRecord(
     (after === undefined ? 0 : Has.after) |
     (keepsResult ? Has.keepsResult : 0) |
     (trace === undefined ? 0 : Has.trace) |
-    (origin === undefined ? 0 : Has.origin);
+    (origin === undefined ? 0 : Has.origin) |
+    (record.isReserved === true ? Has.reservation : 0);
   let at = putUint16(bytes, from + 1, record.partition);
   at = putUint32(bytes, at, leftMs);
   at = putUint48(bytes, at, record.sequence);
@@ -122,6 +126,7 @@ export class ReceivedRecord implements SentRequest {
   origin: string | undefined;
   after: number | undefined;
   keepsResult = false;
+  isReserved = false;
 }
 
 /**
@@ -145,6 +150,7 @@ export function decodeFrame(frame: Buffer, records: ReceivedRecord[]): SentReque
     record.leftMs = uint32At(frame, at + 3);
     record.sequence = uint48At(frame, at + 7);
     record.keepsResult = (has & Has.keepsResult) !== 0;
+    record.isReserved = (has & Has.reservation) !== 0;
     record.after = (has & Has.after) === 0 ? undefined : reader.uint16();
     record.trace = (has & Has.trace) === 0 ? undefined : reader.span(new Span()).buffer;
     record.origin = (has & Has.origin) === 0 ? undefined : reader.span(new Span()).latin1;

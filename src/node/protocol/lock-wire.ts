@@ -30,6 +30,13 @@ export const LockMode = {
 } as const;
 export type LockMode = (typeof LockMode)[keyof typeof LockMode];
 
+/** A flag beside the {@link LockMode}: the holder only reads, so others may read too. It needs feature level 10. */
+export const sharedFlag = 4;
+
+export function modeOf({ flags }: Operation): LockMode {
+  return (flags & ~sharedFlag) as LockMode;
+}
+
 /** The first result of a request whose lock was not granted, or has ended. Nothing was executed. */
 export const refused = 0;
 
@@ -97,17 +104,17 @@ export function holderOf(name: string): string {
   return name.slice(0, name.lastIndexOf("/"));
 }
 
-/** A lock request, whose result is the token. If the lock is already held, it is extended to these slots. */
+/** A lock request, whose result is the token. If the lock is already held, it is extended to these slots. `flags`: its mode and {@link sharedFlag}. */
 export function lockOf(
   { partition, name }: LockId,
   slots: ReadonlySet<number>,
-  mode: LockMode,
+  flags: number,
   leaseMs: number,
 ): AtomicBatch {
   const encoded = Buffer.allocUnsafe(2 * slots.size);
   let at = 0;
   for (const slot of slots) at = encoded.writeUInt16BE(slot, at);
-  return atomicBatchOf([operation(Code.lock, [], { flags: mode, leaseMs, name, slots: encoded })], partition);
+  return atomicBatchOf([operation(Code.lock, [], { flags, leaseMs, name, slots: encoded })], partition);
 }
 
 export function slotsToLock({ values }: Operation): number[] {
@@ -139,7 +146,13 @@ export function lockOperationOf(request: Request): Operation | undefined {
 }
 
 /** Every other operation without a key covers its whole partition. */
-const markers: ReadonlySet<Code> = new Set([Code.limit, Code.token, Code.rollback, Code.atomic]);
+const markers: ReadonlySet<Code> = new Set([
+  Code.limit,
+  Code.token,
+  Code.rollback,
+  Code.atomic,
+  Code.openWindow,
+]);
 
 /** The slots that the request can read or write. */
 export function slotsOf(request: Request): number[] {

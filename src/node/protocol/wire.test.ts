@@ -101,13 +101,15 @@ const sendings = fc.record({
   sequence: uint48,
   oldest: uint48,
   trace: fc.oneof(fc.constant(undefined), bytes(64), fc.constant(Buffer.alloc(537, 4))),
+  isReserved: fc.boolean(),
 });
 
 test("requests and replies survive encoding and decoding, with the time left rounded up to a millisecond", () => {
   fc.assert(
     fc.property(asked, sendings, ([request, result], sending) => {
       const frame = Buffer.from(encodeRequest(request, sending));
-      expect(frame.length).toBeLessThanOrEqual(requestSizeBytes(request) + 2 + (sending.trace?.length ?? 0));
+      const optionalBytes = 2 + (sending.trace?.length ?? 0) + 2 * Number(sending.isReserved);
+      expect(frame.length).toBeLessThanOrEqual(requestSizeBytes(request) + optionalBytes);
       const { request: read, ...rest } = decodeRequest(frame);
       expect({ ...rest, trace: rest.trace?.toString("hex") }).toEqual({
         ...sending,
@@ -176,7 +178,7 @@ test("fields that a later release adds to a request are skipped", () => {
   const { request, ...rest } = decodeRequest(
     Buffer.concat([frame.subarray(0, before), later, frame.subarray(before)]),
   );
-  expect(rest).toEqual(sending);
+  expect(rest).toEqual({ ...sending, isReserved: false });
   expect((request as Operation).values.map(plain)).toEqual(["value"]);
 });
 

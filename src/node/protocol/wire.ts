@@ -70,7 +70,7 @@ function formOf(request: Request): Form {
  *    f64 expiry, u48 sequence, u48 oldest, u32 key length.
  * 2. The key.
  * 3. If present, the expected value, prefixed with a u32 length.
- * 4. If present, the trace context, the origin, and one field for each further bit of {@link Has} that a
+ * 4. If present, the trace context, the origin, an empty field for a reservation, and one field for each further bit of {@link Has} that a
  *    later release sets. Each is prefixed with a u16 length.
  * 5. The value, or the operations of an atomic batch.
  */
@@ -79,7 +79,7 @@ const expectedHeaderBytes = 4;
 const fieldHeaderBytes = 2;
 
 /** Flags for the optional fields between the key and the value. */
-const Has = { expected: 1, trace: 2, origin: 4 } as const;
+const Has = { expected: 1, trace: 2, origin: 4, reservation: 8 } as const;
 
 export interface RequestHeader {
   readonly partition: number;
@@ -98,6 +98,8 @@ export interface RequestHeader {
   readonly trace: Buffer | undefined;
   /** The sender's earlier incarnation under which this write may have been executed; undefined: the present one. */
   readonly origin?: string | undefined;
+  /** The sender has reserved the slot for this request, so it doesn't wait for reservations. */
+  readonly isReserved?: boolean;
 }
 
 export interface SentRequest extends RequestHeader {
@@ -110,7 +112,7 @@ export interface SentRequest extends RequestHeader {
 
 const nothing = new Span();
 
-/** An upper bound on the encoded size, excluding the trace context and the origin. */
+/** An upper bound on the encoded size, excluding the trace context and the other optional fields. */
 export function requestSizeBytes(request: Request): number {
   const key = request.keys[0] ?? nothing;
   let sizeBytes = requestHeaderBytes + key.length;
@@ -124,7 +126,7 @@ function putSpan(frame: Buffer, at: number, { bytes, from, to }: Span): void {
 }
 
 export function encodeRequest(request: Request, sending: RequestHeader): Buffer {
-  const { trace, origin } = sending;
+  const { trace, origin, isReserved = false } = sending;
   const form = formOf(request);
   const key = request.keys[0] ?? nothing;
   const isAtomicBatch = form === Form.atomicBatch;
@@ -139,15 +141,23 @@ export function encodeRequest(request: Request, sending: RequestHeader): Buffer 
   const expectedBytes = expected === undefined ? 0 : expectedHeaderBytes + expected.length;
   const traceBytes = trace === undefined ? 0 : fieldHeaderBytes + trace.length;
   const originBytes = origin === undefined ? 0 : fieldHeaderBytes + Buffer.byteLength(origin);
+  const reservationBytes = isReserved ? fieldHeaderBytes : 0;
   const valueBytes = isAtomicBatch ? operationsSizeBytes(partsOf(request)) : value.length;
   const frame = frameOf(
-    requestHeaderBytes + key.length + expectedBytes + traceBytes + originBytes + valueBytes,
+    requestHeaderBytes +
+      key.length +
+      expectedBytes +
+      traceBytes +
+      originBytes +
+      reservationBytes +
+      valueBytes,
   );
   frame[0] = form;
   frame[1] =
     (expected === undefined ? 0 : Has.expected) |
     (trace === undefined ? 0 : Has.trace) |
-    (origin === undefined ? 0 : Has.origin);
+    (origin === undefined ? 0 : Has.origin) |
+    (isReserved ? Has.reservation : 0);
   frame.writeUInt16BE(sending.partition, 2);
   frame.writeUIntBE(sending.epoch, 4, 6);
   frame.writeUInt32BE(Math.ceil(sending.leftMs), 10);
@@ -171,6 +181,7 @@ export function encodeRequest(request: Request, sending: RequestHeader): Buffer 
     at = frame.writeUInt16BE(originBytes - fieldHeaderBytes, at);
     at += frame.write(origin, at);
   }
+  if (isReserved) at = frame.writeUInt16BE(0, at);
   if (isAtomicBatch) putOperations(frame, at, partsOf(request));
   else putSpan(frame, at, value);
   return frame;
@@ -225,6 +236,7 @@ export function decodeRequest(frame: Buffer): SentRequest {
     oldest: frame.readUIntBE(28, 6),
     trace,
     origin,
+    isReserved: (has & Has.reservation) !== 0,
   };
 }
 

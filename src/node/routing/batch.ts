@@ -14,7 +14,6 @@ import type { Via } from "../../telemetry/metrics/operations.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Listener } from "../protocol/answers.ts";
 import { ClientAnswer } from "./client-answer.ts";
-import type { Caller } from "./key-order.ts";
 import type { Router } from "./router.ts";
 
 /** An end offset that means that there is no value. */
@@ -87,8 +86,6 @@ export class Batch {
   #currentIndex = -1;
   /** Reused for all operations that complete synchronously. */
   #spare: ClientAnswer | undefined;
-  /** The answer of the last routed operation. */
-  #routed: ClientAnswer | undefined;
   #nowMs = 0;
   #leased = false;
 
@@ -151,9 +148,8 @@ export class Batch {
       const partition = partitionOf(slot, ring.config.partitions);
       const isHere = to - from <= keySizeBytesMax && to > from && ring.serves(partition, this.#leased);
       const found = isHere ? partitions.find(partition) : undefined;
-      // The router queues operations on locked slots, and those that may have to follow earlier ones.
-      const owned =
-        found?.locks.isLocked(slot) === false && !this.#router.hasEarlier(partition) ? found : undefined;
+      // The router queues operations on slots that are locked or reserved.
+      const owned = found?.locks.isTaken(slot) === false ? found : undefined;
       this.#owned[i] = owned;
       if (owned === undefined) continue;
       const { access } = owned.data.store;
@@ -176,7 +172,6 @@ export class Batch {
       this.#whole[i] = undefined;
     }
     this.count = 0;
-    this.#routed = undefined;
     // The spare answer would keep its last listener alive.
     this.#spare = undefined;
     this.#current.forget();
@@ -268,7 +263,8 @@ export class Batch {
   submit(i: number, listener: Listener, number: number, isAdmitted = false): ClientAnswer | undefined {
     const owned = this.#owned[i]!;
     const operation = this.operation(i);
-    const answer = this.#spare ?? this.#newAnswer();
+    const answer =
+      this.#spare ?? new ClientAnswer(this.#router, this.#via, this.#router.ring.config.requestDeadlineMs);
     this.#spare = undefined;
     answer.isInBatch = true;
     answer.begin(operation, owned.partition, listener);
@@ -277,16 +273,8 @@ export class Batch {
     return undefined;
   }
 
-  /** Passes the operation to the router. The listener is called in this tick or a later one. */
-  route(i: number, listener: Listener, number: number, caller: Caller, isOptional = false): void {
-    const operation = this.#whole[i] ?? (this.operation(i) as Current).copy();
-    const partition = partitionOf(this.#slot[i]!, this.#router.ring.config.partitions);
-    if (this.#routed?.isOptional !== isOptional || !this.#routed.mayShare(operation, listener))
-      this.#routed = this.#newAnswer(isOptional).begin(operation, partition, listener);
-    this.#router.execute(operation, partition, this.#routed, number, caller);
-  }
-
-  #newAnswer(isOptional = false): ClientAnswer {
-    return new ClientAnswer(this.#router, this.#via, this.#router.ring.config.requestDeadlineMs, isOptional);
+  /** The operation at index `i`, valid after the batch has ended. */
+  copyOf(i: number): Operation {
+    return this.#whole[i] ?? (this.operation(i) as Current).copy();
   }
 }

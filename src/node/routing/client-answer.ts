@@ -1,6 +1,5 @@
 /**
- * Counts, times and traces operations of this node's clients, and passes their results on to a listener. Operations of
- * one kind that begin together share an answer, and with it a deadline.
+ * Counts, times and traces operations of this node's clients, and passes their results on to a listener.
  */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -70,11 +69,6 @@ export class ClientAnswer implements Listener {
     if (traces !== undefined) this.span = traces.begin(request, partition, via);
     this.#fromMs = counters?.takesSample() === true ? runtime.monotonicMs() : -1;
     return this;
-  }
-
-  /** Whether another operation that begins now can share this answer. */
-  mayShare(request: Request, listener: Listener): boolean {
-    return listener === this.listener && kindOf(request) === this.#kind && this.#context.traces === undefined;
   }
 
   /** The operation won't end in this tick. A routed one keeps its first deadline. */

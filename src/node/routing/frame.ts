@@ -149,14 +149,14 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
   #sendAlone(operation: Sendable): void {
     const { ring, runtime, unanswered } = this.#context;
     if (operation.isWrite) operation.deduplicate();
-    const { request: given, partition, sequence, trace, origin } = operation;
+    const { request: given, partition, sequence, trace, origin, isReserved = false } = operation;
     // The short form doesn't distinguish these two reads, so its deduplication record might not suit a retry in a frame.
     const isWrapped = sequence > 0 && (given.code === Code.get || given.code === Code.entry);
     const request = isWrapped ? atomicBatchOf([given], partition) : given;
     const { epoch } = ring.map;
     const leftMs = leftMsOf(operation, runtime.monotonicMs());
     const oldest = sequence === 0 ? 0 : unanswered.oldest;
-    const header = { partition, epoch, leftMs, sequence, oldest, trace, origin };
+    const header = { partition, epoch, leftMs, sequence, oldest, trace, origin, isReserved };
     const message = encodeRequest(request, header);
     const reply = (answer: Buffer): void => {
       const code = answer[0]!;

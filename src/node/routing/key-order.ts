@@ -40,6 +40,11 @@ export function hashOf({ bytes, from, to }: Span, caller: Caller): number {
   return hash >>> 2;
 }
 
+/** Takes the place of {@link hashOf} for a caller whose operations keep their order per slot. */
+export function slotHashOf(slot: number, caller: Caller): number {
+  return (Math.imul(caller + 1, 0x9e3779b1) >>> 3) + slot;
+}
+
 export class PartitionOrder<T extends Ordered = Ordered> {
   /** Operations in all queues. */
   size = 0;

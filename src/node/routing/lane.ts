@@ -13,7 +13,7 @@ import { Frame, type FrameContext, type Sendable } from "./frame.ts";
 const heldMsMax = 2;
 
 export class Lane {
-  readonly #owner: Member;
+  readonly owner: Member;
   readonly #context: FrameContext;
   /** The frames that haven't been sent. Only the last one grows. */
   #frames: Frame[] = [];
@@ -23,7 +23,7 @@ export class Lane {
 
   constructor(context: FrameContext, owner: Member) {
     this.#context = context;
-    this.#owner = owner;
+    this.owner = owner;
   }
 
   /** The frame that a record of this size would join, unless it needs a new one. */
@@ -43,8 +43,8 @@ export class Lane {
   }
 
   #newFrame(recordBytes: number): Frame {
-    const isShared = recordBytes <= recordBytesMax && this.#context.ring.relay.reaches(this.#owner);
-    const frame = new Frame(this.#context, this.#owner, isShared, isShared ? this.#answered : undefined);
+    const isShared = recordBytes <= recordBytesMax && this.#context.ring.relay.reaches(this.owner);
+    const frame = new Frame(this.#context, this.owner, isShared, isShared ? this.#answered : undefined);
     this.#frames.push(frame);
     return frame;
   }
@@ -62,7 +62,7 @@ export class Lane {
   #flushSoon(): void {
     if (this.#isScheduled || this.#frames.length === 0) return;
     this.#isScheduled = true;
-    this.#context.ring.peers.atTickEnd(this.#owner, this.#flush);
+    this.#context.ring.peers.atTickEnd(this.owner, this.#flush);
   }
 
   readonly #flush = (): void => {

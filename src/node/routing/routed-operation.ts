@@ -40,6 +40,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
   readonly partition: number;
   readonly isWrite: boolean;
   readonly hash: number | undefined;
+  isReserved = false;
   sequence = 0;
   frame: Frame | undefined;
   chainIndex: number | undefined;
@@ -213,7 +214,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
   #submit(): void {
     const { ring, runtime, partitions, unanswered } = this.#router;
     const owned = ring.serves(this.partition) ? partitions.get(this.partition) : undefined;
-    if (owned === undefined || owned.locks.blocks(this.request)) {
+    if (owned === undefined || owned.locks.blocks(this.request, this.isReserved)) {
       this.#wait();
       return;
     }

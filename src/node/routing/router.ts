@@ -25,7 +25,7 @@ import { AllPartitions } from "./all-partitions.ts";
 import { type Answer, ClientAnswer } from "./client-answer.ts";
 import { DeadlineExtension } from "./deadline-extension.ts";
 import { Deadlines } from "./deadlines.ts";
-import { type Caller, hashOf, libraryCaller, PartitionOrder, unordered } from "./key-order.ts";
+import { type Caller, hashOf, libraryCaller, PartitionOrder, slotHashOf, unordered } from "./key-order.ts";
 import { Lane } from "./lane.ts";
 import { type InvalidationContext, OwnerInvalidations } from "./owner-invalidation.ts";
 import { RoutedOperation } from "./routed-operation.ts";
@@ -65,6 +65,8 @@ export class Router implements InvalidationContext {
   readonly #log: Log;
   /** By partition, once it has had an ordered operation routed. */
   readonly #orders: (PartitionOrder | undefined)[] = [];
+  /** The same for requests under a reservation. They must never queue behind one that waits for that reservation. */
+  readonly #reservedOrders: (PartitionOrder | undefined)[] = [];
   /** By the owner's incarnation, and by partition as of {@link #map}. */
   #lanes = new Map<string, Lane>();
   #lanesByPartition: (Lane | undefined)[] = [];
@@ -145,6 +147,23 @@ export class Router implements InvalidationContext {
     new RoutedOperation(this, request, partition, client, number, order, hash, mayReadReplica).retry();
   }
 
+  /** Whether {@link execute} would submit an unordered request in this tick. */
+  mayExecute(request: Request, partition: number): boolean {
+    return this.ring.serves(partition) && !this.partitions.get(partition).locks.blocks(request);
+  }
+
+  /**
+   * Routes a request behind the caller's earlier ones on its slot. `caller` is undefined if the slot is reserved: such
+   * requests keep their order whoever has sent them, so this node's reservations need not wait for each other.
+   */
+  route(request: Request, partition: number, client: Answer, slot: number, caller: Caller | undefined): void {
+    const order = this.orderOf(partition, caller === undefined ? this.#reservedOrders : this.#orders);
+    const hash = caller === undefined ? slot : slotHashOf(slot, caller);
+    const operation = new RoutedOperation(this, request, partition, client, 0, order, hash, false);
+    operation.isReserved = caller === undefined;
+    operation.retry();
+  }
+
   /** For the node's internal requests, which are not counted as client operations. */
   executeInternal(request: Request, deadlineMs: number, listener: Listener): void {
     const partition = this.partitionOf(request);
@@ -170,9 +189,9 @@ export class Router implements InvalidationContext {
     return (this.#orders[partition]?.size ?? 0) > 0;
   }
 
-  orderOf(partition: number): PartitionOrder {
-    this.#orders[partition] ??= new PartitionOrder(this.ring.config.partitions);
-    return this.#orders[partition];
+  orderOf(partition: number, orders: (PartitionOrder | undefined)[] = this.#orders): PartitionOrder {
+    orders[partition] ??= new PartitionOrder(this.ring.config.partitions);
+    return orders[partition];
   }
 
   laneFor(partition: number): Lane | undefined {

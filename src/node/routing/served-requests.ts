@@ -104,14 +104,14 @@ class ServedRequests implements Listener {
    */
   #attempt(i: number, isLeased: boolean, wallMs: number, knownBytes: number): void {
     const { partitions, ring } = this.#router;
-    const { partition, epoch, request } = this.#sent[i]!;
+    const { partition, epoch, request, isReserved } = this.#sent[i]!;
     const { message } = this.#responder;
     if (partition === everyPartition) {
       this.#submit(i, wallMs);
       return;
     }
     const owned = ring.serves(partition, isLeased) ? partitions.get(partition) : undefined;
-    if (owned === undefined || owned.locks.blocks(request)) {
+    if (owned === undefined || owned.locks.blocks(request, isReserved)) {
       const isElsewhere = !ring.holds(partition) && ring.nodeForPartition(partition) !== ring.nodeId;
       if (isElsewhere && ring.map.epoch >= epoch) this.#refuse(i, AnswerCode.notOwner);
       else this.#wait(i, knownBytes);

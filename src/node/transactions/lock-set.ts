@@ -12,6 +12,7 @@ import {
   LockMode,
   lockOf,
   refused,
+  sharedFlag,
   TokenFlag,
   underLock,
   unlockOf,
@@ -46,6 +47,7 @@ export class LockSet {
   /** The transaction waits for a script that runs in a thread, which counts as progress. */
   isComputing = false;
   readonly #context: LockContext;
+  readonly #flags: number;
   /** By partition, including those that are only requested. */
   readonly #locks = new Map<number, HeldLock>();
   #timeouts = 0;
@@ -56,7 +58,9 @@ export class LockSet {
    */
   #queuedExtensions = 0;
 
-  constructor(context: LockContext) {
+  /** `isShared`: the transaction only reads. */
+  constructor(context: LockContext, isShared: boolean) {
+    this.#flags = isShared ? sharedFlag : 0;
     this.#context = context;
   }
 
@@ -151,7 +155,7 @@ export class LockSet {
     this.#unlockFrom(0, timeMicros);
   }
 
-  /** Tries all locks in parallel, then queues in partition order from the first conflict. Resolves with a partition that it didn't get. */
+  /** Tries all locks in parallel, queues for the first conflict, and then does the same for those after it. Resolves with a partition that it didn't get. */
   async #lockAll(wanted: readonly (readonly [number, Set<number>])[]): Promise<number | undefined> {
     const tried = await Promise.all(
       wanted.map(([partition, slots]) => this.#lock(partition, slots, LockMode.try)),
@@ -160,13 +164,12 @@ export class LockSet {
     if (unavailable !== -1) return wanted[unavailable]![0];
     const conflict = tried.indexOf(false);
     if (conflict === -1) return undefined;
-    this.#unlockFrom(wanted[conflict]![0]);
-    for (const [partition, slots] of wanted.slice(conflict)) {
-      // With no other lock held, a timeout would only cost it its place in the queue.
-      const timeoutMs = this.#locks.size === 0 ? this.#context.leaseMs : holdingWaitMs(this.#timeouts);
-      if ((await this.#lock(partition, slots, LockMode.queue, timeoutMs)) !== true) return partition;
-    }
-    return undefined;
+    const [partition, slots] = wanted[conflict]!;
+    this.#unlockFrom(partition);
+    // With no other lock held, a timeout would only cost it its place in the queue.
+    const timeoutMs = this.#locks.size === 0 ? this.#context.leaseMs : holdingWaitMs(this.#timeouts);
+    if ((await this.#lock(partition, slots, LockMode.queue, timeoutMs)) !== true) return partition;
+    return await this.#lockAll(wanted.slice(conflict + 1));
   }
 
   async #lock(
@@ -183,7 +186,7 @@ export class LockSet {
       slots: new Set(),
     };
     this.#locks.set(partition, lock);
-    const token = await context.send(lockOf(lock, slots, mode, context.leaseMs), timeoutMs);
+    const token = await context.send(lockOf(lock, slots, mode | this.#flags, context.leaseMs), timeoutMs);
     if (token instanceof RingcacheError) return token;
     if (token === refused || (lock.token !== 0 && lock.token !== token)) return false;
     lock.token = token;

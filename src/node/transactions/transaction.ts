@@ -28,6 +28,8 @@ export interface TransactionOptions {
   readonly scope: LockScope;
   /** See {@link Attempts.isSpeculative}. */
   readonly isSpeculative?: boolean;
+  /** It only reads its scope, so other readers need not wait. */
+  readonly isReadOnly?: boolean;
   execute(request: Request, done: Done): void;
 }
 

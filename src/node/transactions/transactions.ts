@@ -1,11 +1,15 @@
 /** Runs work on several partitions in isolation, by two-phase locking of slots: see `docs/contributing/internals/transactions.md`. */
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { hasLevel10 } from "../../config/release.ts";
 import type { AtomicBatch } from "../../engine/keyspace/operation.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
+import type { Via } from "../../telemetry/metrics/operations.ts";
 import type { DeadlineExtension } from "../routing/deadline-extension.ts";
 import type { Router } from "../routing/router.ts";
 import { type LockContext, LockSet } from "./lock-set.ts";
+import { Pipeline, type PipelineOptions } from "./pipeline.ts";
+import { Reservations } from "./reservation.ts";
 import { Attempts, Transaction, type TransactionOptions } from "./transaction.ts";
 
 const attemptsMax = 16;
@@ -17,10 +21,12 @@ export class Transactions implements LockContext {
   readonly extension: DeadlineExtension;
   readonly #router: Router;
   readonly #running = new Set<Promise<void>>();
+  readonly #reservations: Reservations;
   #names = 0;
 
   constructor(router: Router) {
     this.#router = router;
+    this.#reservations = new Reservations(router);
     this.runtime = router.runtime;
     this.leaseMs = router.ring.config.leaseMs;
     this.requestDeadlineMs = router.ring.config.requestDeadlineMs;
@@ -32,6 +38,11 @@ export class Transactions implements LockContext {
     const running = this.#run(options, attempt).finally(() => this.#running.delete(running));
     this.#running.add(running);
     return running;
+  }
+
+  /** `via` is the API that its requests are counted under. */
+  pipeline(via: Via, options: PipelineOptions): Pipeline {
+    return new Pipeline(this.#router, via, this.#reservations, options);
   }
 
   get hasLeft(): boolean {
@@ -47,11 +58,11 @@ export class Transactions implements LockContext {
     await Promise.allSettled(this.#running);
   }
 
-  /** Whether this node owns the key and has its slot locked. */
+  /** Whether this node owns the key and has its slot locked or reserved. */
   isLocked(key: Uint8Array): boolean {
     const { partitions, ring } = this.#router;
     const slot = slotOf(key);
-    return partitions.find(partitionOf(slot, ring.config.partitions))?.locks.isLocked(slot) === true;
+    return partitions.find(partitionOf(slot, ring.config.partitions))?.locks.isTaken(slot) === true;
   }
 
   newName(): Buffer {
@@ -75,7 +86,10 @@ export class Transactions implements LockContext {
     const attempts = new Attempts(options.isSpeculative === true);
     let deadlineAtMs = this.runtime.monotonicMs() + requestDeadlineMs;
     for (let count = 1; ; count++) {
-      const locks = new LockSet(this);
+      const locks = new LockSet(
+        this,
+        options.isReadOnly === true && hasLevel10(this.#router.ring.featureLevel),
+      );
       const transaction = new Transaction(options, attempts, locks, (request) =>
         this.#router.partitionOf(request),
       );

@@ -4,7 +4,8 @@ import type { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
-import type { Done } from "../../node/protocol/answers.ts";
+import type { Done, Listener } from "../../node/protocol/answers.ts";
+import type { Pipeline, Task } from "../../node/transactions/pipeline.ts";
 import type { Transaction } from "../../node/transactions/transaction.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
@@ -31,6 +32,7 @@ export type Handlers = Readonly<Record<string, Handler>>;
 
 /** The connection that executes a call. */
 export interface Caller {
+  readonly pipeline?: Pipeline | undefined;
   /** Starts the command's handler. */
   handle(call: Call): void;
   /** Called when the call's reply has been written. */
@@ -52,6 +54,13 @@ export interface Attempt {
   defer(handler: Handler): void;
   /** A handler has thrown. */
   fail(thrown: unknown): void;
+}
+
+function listenerOf(done: Done): Listener {
+  return {
+    done: (_, result, node = "") => done(undefined, result, node),
+    failed: (_, error) => done(error, null, ""),
+  };
 }
 
 export class Call {
@@ -83,8 +92,10 @@ export class Call {
   followsPushes = false;
   /** Approximate memory that the call holds while it waits. */
   sizeBytes = 0;
-  /** The hashes of the call's keys, if later requests for those keys must wait for it. */
-  pendingKeys: readonly number[] | undefined;
+  /** Orders the call's one request among those of its connection. Undefined if nothing has to, or the call runs exclusively. */
+  pipeline: Pipeline | undefined;
+  /** Without a pipeline: the slot whose later requests must wait for this call. */
+  pendingSlot: number | undefined;
   /** Whether the call may access its keys again in a later tick, even if they are on this node. */
   isMultiStep = false;
   /** Its handler starts once the earlier calls of its connection have ended. */
@@ -105,6 +116,8 @@ export class Call {
   #partEnded: (() => void) | undefined;
   /** The continuation that waits for {@link resume}. */
   #paused: (() => void) | undefined;
+  /** Set while the connection's pipeline waits for this call. */
+  #taskEnded: Parameters<Task>[0] | undefined;
 
   constructor(session: Session, caller: Caller) {
     this.session = session;
@@ -168,6 +181,7 @@ export class Call {
   end(): void {
     invariant(!this.ended, "a call was completed twice");
     this.ended = true;
+    this.#endTask();
     const { out } = this;
     if (out.errors > 0 && this.#buffer === undefined) {
       this.context.counts.takeErrors(out, this.spec?.name);
@@ -231,7 +245,33 @@ export class Call {
 
   /** Executes the request, under the call's locks if it has any. Handlers reach the data only through this. */
   execute(request: Request, done: Done): void {
-    (this.attempt?.transaction ?? this.context.service).execute(request, done);
+    if (this.pipeline !== undefined) this.pipeline.execute(request, listenerOf(done), 0);
+    else (this.attempt?.transaction ?? this.context.service).execute(request, done);
+  }
+
+  /**
+   * Runs a handler that may execute more than one request. It starts when the connection's earlier commands have taken
+   * effect, and later ones wait until this call has ended.
+   */
+  exclusively(handler: Handler): void {
+    if (this.pipeline === undefined) handler(this);
+    else this.pipeline.run(this.taskOf(handler));
+  }
+
+  taskOf(handler: Handler): Task {
+    return (ended, error) => {
+      this.pipeline = undefined;
+      if (this.isAbandoned) return ended();
+      this.#taskEnded = ended;
+      if (error === undefined) handler(this);
+      else this.fail(error);
+    };
+  }
+
+  #endTask(error?: RingcacheError): void {
+    const ended = this.#taskEnded;
+    this.#taskEnded = undefined;
+    ended?.(error);
   }
 
   /** Called by the connection when its output has room again. */
@@ -280,6 +320,7 @@ export class Call {
 
   /** Replies with an error from the cache layer. */
   fail(error: RingcacheError): void {
+    this.#endTask(error);
     writeFailure(this, error);
     this.end();
   }
@@ -336,6 +377,8 @@ export class Call {
     this.group?.drop();
     // The rest of the transaction must still be executed.
     if (this.spec?.name === "exec") this.resume();
+    // Such a call never ends, but the writes behind it must take effect.
+    if (this.isAbandoned || this.#paused !== undefined) this.#endTask();
   }
 
   /** Called by the connection to release everything that the call holds. */
@@ -343,6 +386,7 @@ export class Call {
     this.args = noArgs;
     this.spec = undefined;
     this.group = undefined;
+    this.pipeline = undefined;
     this.#paused = undefined;
     this.isMultiStep = false;
     this.onError = undefined;

@@ -43,8 +43,8 @@ export interface CommandDefinition extends CommandMetadata {
   readonly plan?: Planner;
   /** Executes a request for which `plan` returns undefined, because it spans partitions or is large. It runs under slot locks. */
   readonly across?: Handler;
-  /** The isolation of `across`. Default: `strict`. With `perKey`, it takes no locks outside a transaction. */
-  readonly isolation?: Isolation | "perKey";
+  /** The isolation of `across`. Default: `strict`. */
+  readonly isolation?: Isolation;
   /** Executes a request on its own. Default: its plan. A container of subcommands has neither. */
   readonly handle?: Handler | undefined;
   readonly decoder?: FastDecoder | OperationDecoder;
@@ -61,8 +61,7 @@ export function defineCommands(
   return Object.fromEntries(
     Object.entries(commands).map(([name, command]) => {
       const { plan, isolation } = command;
-      const across =
-        isolation === "perKey" ? command.across : command.across && isolated(command.across, isolation);
+      const across = command.across && isolated(command.across, isolation);
       const handle: Handler | undefined = plan && ((call) => executePlan(call, plan, across));
       return [name, { group, handle, ...command }];
     }),

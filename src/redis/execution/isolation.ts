@@ -27,8 +27,9 @@ const keyOverheadBytes = 64;
  * - `strict`: its writes depend on its reads, so it restarts or fails if it loses a lock.
  * - `resumable`: once it has written, it finishes even if it loses a lock.
  * - `bulk`: the same, and it takes no locks if it is very large.
+ * - `shared`: as `bulk`, for a command that only reads. Other readers need not wait for it.
  */
-export type Isolation = "strict" | "resumable" | "bulk";
+export type Isolation = "strict" | "resumable" | "bulk" | "shared";
 
 export interface Isolated {
   readonly isolation: Isolation;
@@ -65,6 +66,7 @@ async function run(call: Call, work: Isolated): Promise<void> {
       {
         scope,
         isSpeculative: work.requests.some(({ spec }) => spec.group === "scripting"),
+        isReadOnly: work.isolation === "shared",
         execute: (request, done) => call.execute(request, done),
       },
       (transaction) => {
@@ -77,10 +79,14 @@ async function run(call: Call, work: Isolated): Promise<void> {
   } catch (error) {
     last?.discard();
     if (!(error instanceof RingcacheError)) throw error;
-    const mayStream = work.isolation === "bulk" && error.message === replyTooLarge && scope.slotCount > 1;
+    const mayStream = isBulk(work) && error.message === replyTooLarge && scope.slotCount > 1;
     return mayStream ? work.handler(call) : call.fail(error);
   }
   last!.deliver();
+}
+
+function isBulk({ isolation }: Isolated): boolean {
+  return isolation === "bulk" || isolation === "shared";
 }
 
 /** Undefined: the work is too large to be locked. */
@@ -89,7 +95,7 @@ async function scopeOf(call: Call, work: Isolated): Promise<LockScope | undefine
   let sizeBytes = 0;
   for (const { args } of work.requests) for (const { length } of args) sizeBytes += length;
   const isTooLarge = (): boolean =>
-    work.isolation === "bulk" && scope.slotCount > (sizeBytes > lockedBytesMax ? 1 : lockedSlotsMax);
+    isBulk(work) && scope.slotCount > (sizeBytes > lockedBytesMax ? 1 : lockedSlotsMax);
   let hashedBytes = 0;
   for (const key of keysOf(work)) {
     scope.addKey(key);

@@ -79,21 +79,20 @@ export function eachResult(
     return;
   }
   const together = ofOnePartition(call, operations);
+  const inChunks = (): void => new ChunkedOperations(call, operations, each, ended).next();
   if (together === undefined || together.isTruncated) {
-    new ChunkedOperations(call, operations, each, ended).next();
+    call.exclusively(inChunks);
     return;
   }
-  executeAtomicBatch(call, together.operations, (error, results) => {
-    if (
-      error?.code === "OPERATION_TOO_LARGE" &&
-      (call.attempt !== undefined || !isOneSlot(together.operations))
-    ) {
-      new ChunkedOperations(call, operations, each, ended).next();
-      return;
-    }
-    for (const result of results) each(result);
-    ended(error);
-  });
+  const maySplit = call.attempt !== undefined || !isOneSlot(together.operations);
+  const asBatch = (): void =>
+    executeAtomicBatch(call, together.operations, (error, results) => {
+      if (error?.code === "OPERATION_TOO_LARGE" && maySplit) return inChunks();
+      for (const result of results) each(result);
+      ended(error);
+    });
+  if (maySplit) call.exclusively(asBatch);
+  else asBatch();
 }
 
 export interface PartitionBatch {
@@ -316,7 +315,7 @@ function sizeOf(result: Result): number {
 }
 
 /** Keys per operation: about a millisecond of work, both here and at the partition's owner. */
-const keysMax = 512;
+export const keysMax = 512;
 /** The limit for all operations in flight. Other clients' requests queue behind them on the peer links. */
 const inFlightKeysMax = 2_048;
 const sizeBytesMax = mib;

@@ -8,15 +8,12 @@ import { noBytes } from "../../engine/keyspace/limits.ts";
 import { detached, type Result } from "../../engine/keyspace/result.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
 import type { Listener } from "../../node/protocol/answers.ts";
-import { slotOf } from "../../ring/partition-map/slots.ts";
 import { copyBytes, Span } from "../../storage/span.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import type { RedisContext, Session } from "./session.ts";
 import { logSlow, slowThresholdMs } from "./slow-commands.ts";
 import { type Reply, writeFailure } from "./write-result.ts";
 
-/** Stored instead of a slot if the request has already executed and only its reply waits. */
-const alreadyExecuted = -1;
 /** The size of the pooled buffer in which small values wait for earlier replies. */
 const stashBytes = 8 * 1024;
 
@@ -46,19 +43,18 @@ export class ReplyGroup implements Listener {
   waitingBytes = 0;
   #stash: Buffer | undefined;
   #stashedBytes = 0;
-  /** By request number: the slot of the key, or {@link alreadyExecuted}. */
-  readonly #slots: number[] = [];
   /** By request number, until the reply is written. */
   readonly #replies: (Reply | undefined)[] = [];
   /** By request number, for the slow log. The spans are reused. */
   readonly #keys: Span[] = [];
-  /** The last request that the others had to wait for. */
+  /** The request that the others had to wait for longest, and that wait. */
   #slowest = 0;
   #slowestCommand = "";
+  #slowestMs = 0;
+  /** When the last reply was written, or the group was closed, on the monotonic clock. */
+  #advancedMs = 0;
   /** The approximate size of the group's requests. */
   requestBytes = 0;
-  /** Whether the group has writes that did not execute immediately. */
-  hasWrites = false;
 
   /** Once all replies are written, the group can be reused by calling {@link begin}. */
   constructor(call: GroupCall) {
@@ -69,7 +65,6 @@ export class ReplyGroup implements Listener {
     this.#isOpen = true;
     this.#count = 0;
     this.#written = 0;
-    this.hasWrites = false;
     this.waitingBytes = 0;
     this.requestBytes = 0;
     this.#errors = undefined;
@@ -89,19 +84,16 @@ export class ReplyGroup implements Listener {
   /** Declares that no more requests will join. */
   close(): void {
     this.#call.startedMs = this.#call.context.runtime.monotonicMs();
+    this.#advancedMs = this.#call.startedMs;
+    this.#slowestMs = 0;
     this.#isOpen = false;
     this.#endIfWritten();
   }
 
-  /**
-   * Adds a request and returns its number, under which its result must be reported in this tick or later.
-   * `slot` is the key's slot if the request doesn't execute in this tick.
-   */
-  add(reply: Reply, slot: number = alreadyExecuted, isWrite = false): number {
-    this.#slots[this.#count] = slot;
+  /** Adds a request and returns its number, under which its result must be reported in this tick or later. */
+  add(reply: Reply): number {
     this.#replies[this.#count] = reply;
     this.#early[this.#count] = undefined;
-    this.hasWrites ||= isWrite;
     return this.#count++;
   }
 
@@ -109,13 +101,6 @@ export class ReplyGroup implements Listener {
   get lastKey(): Span {
     while (this.#keys.length < this.#count) this.#keys.push(new Span());
     return this.#keys[this.#count - 1]!;
-  }
-
-  /** Whether a request that has not executed yet may use this key. */
-  mayHavePendingKey(key: Buffer): boolean {
-    const slot = slotOf(key);
-    for (let i = this.#written; i < this.#count; i++) if (this.#slots[i] === slot) return true;
-    return false;
   }
 
   done(number: number, result: Result): void {
@@ -159,8 +144,13 @@ export class ReplyGroup implements Listener {
 
   /** After a reply is written, also writes the buffered ones that were waiting for it. */
   #advance(): void {
-    this.#slowest = this.#written;
-    this.#slowestCommand = this.#replies[this.#written]!.command;
+    const waitedMs = this.#isOpen ? 0 : this.#call.context.runtime.monotonicMs() - this.#advancedMs;
+    this.#advancedMs += waitedMs;
+    if (this.#isOpen || waitedMs >= this.#slowestMs) {
+      this.#slowest = this.#written;
+      this.#slowestCommand = this.#replies[this.#written]!.command;
+      this.#slowestMs = waitedMs;
+    }
     this.#ended();
     while (this.#written < this.#count) {
       const result = this.#early[this.#written];

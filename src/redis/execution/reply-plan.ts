@@ -46,7 +46,7 @@ export function planOf(
 export function executePlan(call: Call, planner: Planner, across?: Handler): void {
   const plan = planOf(call, planner, call.args);
   if (plan === undefined) {
-    across!(call);
+    call.exclusively(across!);
     return;
   }
   if (typeof plan === "string") {
@@ -54,13 +54,7 @@ export function executePlan(call: Call, planner: Planner, across?: Handler): voi
     return;
   }
   if (plan.mayEscalate === true) {
-    call.isMultiStep = true;
-    call.execute(plan.operations.at(0)!, (error, result) => {
-      if (error?.code === "OPERATION_TOO_LARGE" || isOverLimit(result)) return across!(call);
-      const replies = new PlanWriter(call, [plan], "one");
-      if (error === undefined) replies.next(result);
-      replies.end(error);
-    });
+    call.exclusively(() => executeOrEscalate(call, plan, across!));
     return;
   }
   if (plan.reply === writeFirst && plan.after === undefined && plan.operations.length === 1) {
@@ -74,6 +68,16 @@ export function executePlan(call: Call, planner: Planner, across?: Handler): voi
     (result) => replies.next(result),
     (error) => replies.end(error),
   );
+}
+
+function executeOrEscalate(call: Call, plan: Plan, across: Handler): void {
+  call.isMultiStep = true;
+  call.execute(plan.operations.at(0)!, (error, result) => {
+    if (error?.code === "OPERATION_TOO_LARGE" || isOverLimit(result)) return across(call);
+    const replies = new PlanWriter(call, [plan], "one");
+    if (error === undefined) replies.next(result);
+    replies.end(error);
+  });
 }
 
 /** Writes the reply of a plan of one operation, from its result. */

@@ -32,6 +32,11 @@ export function writeValue(out: ReplyWriter, result: Result): void {
   writeResult(out, isWrongType(result) ? null : result);
 }
 
+export function writeValues(out: ReplyWriter, results: readonly Result[]): void {
+  out.array(results.length);
+  for (const result of results) writeValue(out, result);
+}
+
 /** The destination of a reply that is built from a result, with a log for internal errors. */
 export interface Target {
   readonly out: ReplyWriter;

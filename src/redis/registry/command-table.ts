@@ -5,7 +5,7 @@ import type { CommandMetadata, KeySpec } from "./command-metadata.ts";
 /**
  * How a request is ordered relative to the unanswered requests of its connection.
  * - `free`: it touches no data and doesn't wait.
- * - `keys`: it waits for requests that share one of its keys and may not have executed yet.
+ * - `keys`: it takes effect after the earlier ones. For a cluster client, only after those on its slot.
  * - `after`: it waits for all earlier requests. Later ones wait for it only if they may publish a message.
  * - `alone`: it waits for all earlier requests, and all later ones wait for it.
  */

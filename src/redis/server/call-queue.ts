@@ -10,12 +10,10 @@ import type { ReplyGroup } from "../execution/reply-group.ts";
 import type { Session } from "../execution/session.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
-import { PendingKeys } from "./pending-keys.ts";
+import { PendingSlots } from "./pending-slots.ts";
 
 /** The number of finished calls kept for reuse. */
 const spareMax = 32;
-/** A request with more arguments runs alone on its connection, which avoids the cost of tracking each of its keys. */
-const argumentsMax = 1_000;
 /** The array is compacted once this many entries at its front are unused. */
 const emptyMax = 1_024;
 
@@ -38,7 +36,7 @@ export class CallQueue {
   #current: Call | undefined;
   /** Push messages that arrived while {@link #current} was set. */
   #pushes: ((out: ReplyWriter) => void)[] = [];
-  readonly #pending = new PendingKeys();
+  readonly #pending = new PendingSlots();
   /** A call that runs alone. All later requests wait until it has ended. */
   #alone: Call | undefined;
   /** The requests of closed groups, beyond the first of each. */
@@ -66,8 +64,8 @@ export class CallQueue {
   }
 
   /** Whether a batched request could overtake one that is in the queue. */
-  get hasPendingKeys(): boolean {
-    return this.#pending.hasSingles;
+  get hasPendingSlots(): boolean {
+    return !this.#pending.isEmpty;
   }
 
   /** Whether every request has been answered. */
@@ -118,7 +116,7 @@ export class CallQueue {
     }
     if (!call.ended) {
       if (isAlone(this.#session, call.spec, call.args)) this.#alone = call;
-      else this.#pending.add(call);
+      else if (this.#caller.pipeline === undefined) this.#pending.add(call);
       if (this.length === 0) this.#goDirect(call);
     }
     call.sizeBytes = sizeBytes;
@@ -242,8 +240,8 @@ export class CallQueue {
   }
 }
 
-function isAlone(session: Session, spec: CommandSpec | undefined, args: readonly Buffer[]): boolean {
-  if (spec?.order === "alone" || args.length > argumentsMax) return true;
+export function isAlone(session: Session, spec: CommandSpec | undefined, args: readonly Buffer[]): boolean {
+  if (spec?.order === "alone") return true;
   if (spec?.order === "after") return !mayPostpone(session, spec);
   return (
     spec?.group === "scripting" && spec.hasKeys && mayUseUndeclaredKeys(session.context, spec.name, args)

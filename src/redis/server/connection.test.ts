@@ -213,6 +213,17 @@ test.each([
   expect(await one.untilEnd()).toMatch(/^(\+PONG\r\n)*\+OK\r\n$/);
 });
 
+/** Resolves with the number of calls of that command on the observer's server, once there are `count`. */
+async function untilStarted(observer: Client, command: string, count: number): Promise<number> {
+  for (;;) {
+    observer.text = "";
+    observer.send("INFO commandstats\r\nPING\r\n");
+    await observer.until((text) => text.endsWith("+PONG\r\n"));
+    const calls = Number(new RegExp(`cmdstat_${command}:calls=(\\d+)`).exec(observer.text)?.[1]);
+    if (calls >= count) return calls;
+  }
+}
+
 describe("while operations wait", () => {
   test("replies keep the order of the requests", async () => {
     const one = await client();
@@ -220,7 +231,7 @@ describe("while operations wait", () => {
     await one.receive("+OK\r\n");
     service.hold();
     one.send(`${request("GET", "a")}PING\r\n${request("GET", "b")}${request("ECHO", "x")}nope\r\n`);
-    await service.untilHeld(2);
+    await service.untilHeld(1);
     expect(one.text).toBe("");
     service.release();
     await one.receive(
@@ -228,42 +239,28 @@ describe("while operations wait", () => {
     );
   });
 
-  test("a later request with the same key doesn't overtake", async () => {
+  test("a later request doesn't start, whatever its key", async () => {
     const one = await client();
     service.hold();
-    one.send(`${request("SET", "order", "1")}${request("GET", "order")}${request("SET", "other", "2")}`);
-    // The write of another key doesn't wait.
-    await service.untilHeld(2);
-    // A later request on another connection has started, so the GET would have started too if it weren't
-    // waiting.
+    one.send(`${request("SET", "order", "1")}${request("SET", "other", "2")}${request("GET", "order")}`);
+    await service.untilHeld(1);
+    // A later request on another connection has started, so these would have started too if they weren't waiting.
     const other = new Client(one.socket.remotePort!);
     other.send(request("GET", "order"));
-    await service.untilHeld(3);
-    expect(service.heldCount).toBe(3);
-    service.release();
-    await one.receive(`+OK\r\n${bulk("1")}+OK\r\n`);
-  });
-
-  test("a read doesn't wait for another read of the same key, but a write does", async () => {
-    const one = await client();
-    service.hold();
-    one.send(`${request("GET", "read")}${request("GET", "read")}${request("SET", "read", "1")}`);
     await service.untilHeld(2);
-    const other = new Client(one.socket.remotePort!);
-    other.send(request("GET", "read"));
-    await service.untilHeld(3);
-    expect(service.heldCount).toBe(3);
+    expect(service.heldCount).toBe(2);
     service.release();
-    await one.receive("$-1\r\n$-1\r\n+OK\r\n");
+    await one.receive(`+OK\r\n+OK\r\n${bulk("1")}`);
   });
 
   test("their keys and values are not overwritten by later input", async () => {
-    const one = await client();
+    const { port } = await start();
+    const [one, observer] = [new Client(port), new Client(port)];
     service.hold();
     const count = 200;
     for (let i = 0; i < count; i++) {
       one.send(request("SET", `kept:${i}`, `value ${i} ${"x".repeat(i * 10)}`));
-      await service.untilHeld(i + 1);
+      await untilStarted(observer, "set", i + 1);
     }
     service.release();
     await one.receive("+OK\r\n".repeat(count));
@@ -278,9 +275,10 @@ describe("while operations wait", () => {
     const one = new Client(port);
     service.hold();
     one.send(Array.from({ length: 600 }, (_, i) => request("GET", `many:${i}`)).join(""));
-    await service.untilHeld(5);
+    const observer = new Client(port);
+    await untilStarted(observer, "get", 5);
     await roundTrips(port);
-    expect(service.heldCount).toBeLessThanOrEqual(batchOperationsMax + 4);
+    expect(await untilStarted(observer, "get", 5)).toBeLessThanOrEqual(batchOperationsMax + 4);
     const heldBefore = service.executed;
     service.release();
     await one.receive("$-1\r\n".repeat(600));
@@ -435,7 +433,7 @@ test("CLIENT REPLY SKIP also suppresses a delayed reply", async () => {
   const one = await client();
   service.hold();
   one.send(`${request("CLIENT", "REPLY", "SKIP")}${request("GET", "a")}${request("GET", "b")}PING\r\n`);
-  await service.untilHeld(2);
+  await service.untilHeld(1);
   service.release();
   await one.receive("$-1\r\n+PONG\r\n");
 });

@@ -9,6 +9,8 @@ import { messageOf } from "../../base/errors.ts";
 import type { Timer } from "../../base/runtime.ts";
 import { unclaimedBytesMax } from "../../net/admission.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
+import type { Pipeline } from "../../node/transactions/pipeline.ts";
+import { Via } from "../../telemetry/metrics/operations.ts";
 import type { User } from "../../users/user.ts";
 import type { Call, Caller, Handlers } from "../execution/call.ts";
 import { noteSelection } from "../execution/database.ts";
@@ -29,7 +31,7 @@ import type { ClientSocket } from "../resp/client-socket.ts";
 import { Parsed, type RequestParser } from "../resp/parser.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import { Backlog } from "./backlog.ts";
-import { CallQueue } from "./call-queue.ts";
+import { CallQueue, isAlone } from "./call-queue.ts";
 import { RequestIntake, readSizeBytesMax, sizeOfArgs } from "./intake.ts";
 import { type RequestBatch, type Requester, Taken } from "./request-batch.ts";
 import { Throttle } from "./throttle.ts";
@@ -69,6 +71,7 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
   readonly #calls: CallQueue;
   readonly #backlog: Backlog;
   readonly #throttle: Throttle;
+  #pipeline: Pipeline | undefined;
   /** While a {@link RequestBatch} executes, the group to which this connection's next requests belong. */
   group: ReplyGroup | undefined;
   /**
@@ -128,6 +131,22 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
   /** The number of unanswered calls. */
   get unanswered(): number {
     return this.#calls.length;
+  }
+
+  /** Undefined for a cluster client, whose requests keep their order only per slot, and until the node has joined. */
+  get pipeline(): Pipeline | undefined {
+    if (this.isClusterAware && !this.isBehind) return undefined;
+    const { transactions } = this.context.service;
+    this.#pipeline ??= transactions?.pipeline(Via.redis, {
+      caller: this.id,
+      paused: () => this.#pace.schedule(),
+      failed: (thrown) => this.fail(thrown),
+    });
+    return this.#pipeline;
+  }
+
+  get isBehind(): boolean {
+    return this.#pipeline?.isIdle === false;
   }
 
   get receivedBytes(): number {
@@ -208,10 +227,8 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
     const { intake, context } = this;
     this.#wasIdle = this.#calls.length === 0 && this.out.size === 0;
     if (this.#processing || this.#ending || !this.isPlain || !this.mayBatch) return false;
-    // The held request may join the batch, because the router keeps it behind earlier requests on its key.
     if (this.#held !== undefined && this.#plan(batch, this.#held.sent) !== Taken.yes) return false;
     this.#held = undefined;
-    // Outside a batch, each of these would wait a round trip for the one before it on its key.
     for (let args = intake.nextReturned; args !== undefined; args = intake.nextReturned) {
       const taken = this.#plan(batch, args);
       if (taken !== Taken.yes) return taken === Taken.full;
@@ -263,7 +280,7 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
   get mayBatch(): boolean {
     if (this.#calls.length === 0) return this.isDirect;
     const hasRoom = this.#hasRoom() && this.unsentBytes < this.context.limits.unsentBytesMax;
-    return hasRoom && !this.intake.hasReturned && !this.#calls.hasPendingKeys;
+    return hasRoom && !this.intake.hasReturned && !this.#calls.hasPendingSlots;
   }
 
   /** Processes received requests as far as the limits allow. */
@@ -419,6 +436,7 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
     call.args = args;
     call.database = this.database;
     call.startedMs = this.context.runtime.monotonicMs();
+    if (spec.order === "keys" && !isAlone(this, spec, args)) call.pipeline = this.pipeline;
     if (mayPostpone(this, spec)) this.#calls.postpone(call);
     else this.handle(call);
     this.#calls.leave(call, sizeBytes);
@@ -498,7 +516,10 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
     this.activeMs = nowMs;
     this.#hasNewInput = false;
     this.#startPostponed();
-    if (this.isClosed) return;
+    if (this.isClosed) {
+      this.#pipeline?.resume();
+      return;
+    }
     if (this.unanswered > 0) this.#calls.measure();
     // Nearly always, a batch has already executed all requests.
     const mayRest = !this.#paused && !this.#ending && !this.#inputEnded && this.#held === undefined;
@@ -514,7 +535,10 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
     this.#wasIdle = false;
     if (!mayHold) this.flush();
     this.#backlog.reportUsage();
-    if (this.unsentBytes < this.context.limits.unsentBytesMax) this.#calls.resume();
+    if (this.unsentBytes < this.context.limits.unsentBytesMax) {
+      this.#calls.resume();
+      this.#pipeline?.resume();
+    }
     this.#throttle.settle();
     if (this.#paused) this.#readAhead();
     if (this.unanswered > 0 || this.#hasUnprocessed()) return;

@@ -25,7 +25,7 @@ async function subscribe(channel: string) {
   return messages;
 }
 
-/** Keeps the first node's frames from their owners until the returned function is called. */
+/** Keeps the first node's frames from their owners until they are released. */
 function holdFrames() {
   const { peers } = cluster.nodes[0]!.ring;
   const original = peers.call.bind(peers);
@@ -36,9 +36,12 @@ function holdFrames() {
     else original(peer, kind, copy, ...rest);
   });
   onTestFinished(() => spy.mockRestore());
-  return () => {
-    spy.mockRestore();
-    for (const send of held) send();
+  return {
+    untilHeld: () => expect.poll(() => held.length, { timeout: 4_000 }).toBeGreaterThan(0),
+    release() {
+      spy.mockRestore();
+      for (const send of held) send();
+    },
   };
 }
 
@@ -49,15 +52,17 @@ test.each([
 ])("writes that alternate with %s don't wait for each other's replies: %s", async (command, name, write) => {
   const messages = await subscribe(name);
   const [client, observer] = [cluster.client(), cluster.client()];
-  const last = keyOn("node-1", name);
-  const release = holdFrames();
+  const frames = holdFrames();
   const pairs = numbers(300).flatMap((n) => [write(n), [command, name, n]]);
-  const replies = client.pipeline([["set", keyOn("node-3", name), "1"], ...pairs, ["set", last, "1"]]).exec();
-  await expect.poll(() => observer.get(last), { timeout: 4_000 }).toBe("1");
+  const replies = client.pipeline([["set", keyOn("node-3", name), "1"], ...pairs]).exec();
+  await frames.untilHeld();
   await observer.publish(name, "first");
-  release();
-  const expected = ["OK", ...numbers(300).flatMap(() => ["OK", 1]), "OK"];
+  frames.release();
+  const spy = vi.spyOn(cluster.nodes[0]!.ring.peers, "call");
+  onTestFinished(() => spy.mockRestore());
+  const expected = ["OK", ...numbers(300).flatMap(() => ["OK", 1])];
   expect((await replies)!.map(([error, reply]) => error ?? reply)).toEqual(expected);
+  expect(spy.mock.calls.filter(([, kind]) => kind === PeerKind.operations).length).toBeLessThan(30);
   await expect.poll(() => messages, { timeout: 10_000 }).toEqual(["first", ...numbers(300)]);
 });
 
@@ -78,14 +83,15 @@ test("a waiting PUBLISH of a killed client is still sent, after the write before
   const [client, observer] = [cluster.client(), cluster.client()];
   const id = await client.client("ID");
   const last = keyOn("node-1", "killed");
-  const release = holdFrames();
+  const frames = holdFrames();
   client.options.retryStrategy = null;
   const pipeline = client.pipeline().set(keyOn("node-3", "killed"), 1);
   const replies = pipeline.publish("killed", "2").publish("killed", "3").set(last, 1).exec();
-  await expect.poll(() => observer.get(last), { timeout: 4_000 }).toBe("1");
+  await frames.untilHeld();
   await observer.client("KILL", "ID", id);
   await replies;
   await observer.publish("killed", "1");
-  release();
+  frames.release();
   await expect.poll(() => messages, { timeout: 10_000 }).toEqual(numbers(3));
+  expect(await observer.get(last)).toBe("1");
 });

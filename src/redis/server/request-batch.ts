@@ -10,9 +10,9 @@ import type { RingcacheError } from "../../base/errors.ts";
 import { batchOperationsMax, keySizeBytesMax, noBytes } from "../../engine/keyspace/limits.ts";
 import { Code } from "../../engine/keyspace/operation.ts";
 import { ok, type Result } from "../../engine/keyspace/result.ts";
-import { mayChange } from "../../engine/operations/execute.ts";
 import type { Listener } from "../../node/protocol/answers.ts";
 import type { Batch } from "../../node/routing/batch.ts";
+import type { Pipeline } from "../../node/transactions/pipeline.ts";
 import { partitionOf } from "../../ring/partition-map/slots.ts";
 import { hasPrefix, storedKey } from "../../storage/databases.ts";
 import { Key } from "../../storage/span.ts";
@@ -50,6 +50,10 @@ const plannedMs = 1;
 /** A connection that contributes requests to the batch. */
 export interface Requester extends Session {
   readonly intake: RequestIntake;
+  /** Takes the requests that can't be executed now. Undefined for a cluster client. */
+  readonly pipeline: Pipeline | undefined;
+  /** Whether a request that executes now would overtake one in the pipeline. */
+  readonly isBehind: boolean;
   /** Whether a request that executes now can write its reply immediately. */
   readonly isDirect: boolean;
   /** Whether the next requests may join a batch, even if earlier ones are unanswered. */
@@ -340,7 +344,7 @@ export class RequestBatch {
       return fast.code === Code.get ? this.#getEach(i, connection) : this.#setEach(i, connection);
     const batch = this.#batch;
     const first = this.#first[i]!;
-    if (!batch.isHere(first)) return this.#route(i, first, connection);
+    if (!batch.isHere(first) || connection.isBehind) return this.#route(i, first, connection);
     const reply = this.#replyOf(i);
     const group = groupOf(connection);
     if (group !== undefined) {
@@ -372,17 +376,16 @@ export class RequestBatch {
   }
 
   /**
-   * Routes the request to its owner. Returns false if it must be dispatched individually instead: the client
-   * is cluster-aware, or the key is empty or too long.
+   * Adds the request to its connection's pipeline. Returns false if it must be dispatched individually instead: the
+   * client is cluster-aware, or the key is empty or too long.
    */
   #route(i: number, first: number, connection: Requester): boolean {
-    const operation = this.#batch.operation(first);
+    const { pipeline } = connection;
+    const operation = this.#batch.copyOf(first);
     const keyBytes = operation.keys[0]!.length;
-    if (connection.isClusterAware || keyBytes === 0 || keyBytes > keySizeBytesMax) return false;
-    const slot = this.#batch.slotOf(first);
-    const reply = this.#replyOf(i);
+    if (pipeline === undefined || keyBytes === 0 || keyBytes > keySizeBytesMax) return false;
     const group = connection.group ?? connection.startGroup();
-    this.#batch.route(first, group, group.add(reply, slot, mayChange(operation)), connection.id);
+    pipeline.execute(operation, group, group.add(this.#replyOf(i)));
     return true;
   }
 
@@ -394,7 +397,7 @@ export class RequestBatch {
     const batch = this.#batch;
     const first = this.#first[i]!;
     const end = this.#end[i]!;
-    if (!batch.mayWriteEach(first, end)) return false;
+    if (connection.isBehind || !batch.mayWriteEach(first, end)) return false;
     // MSET is all or nothing, so check the memory for every value before storing the first.
     for (let n = first; n < end; n++) if (!batch.mayAdd(n)) return false;
     const stored = new MsetReply(end - first);

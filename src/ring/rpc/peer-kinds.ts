@@ -31,6 +31,7 @@ export const PeerKind = {
   leaving: 29,
   /** A call to a key's owner. */
   keyedCall: 30,
+  reservation: 31,
 } as const;
 
 /** Replica syncs, replicated writes and the calls on a key must arrive in the order in which they were sent. */

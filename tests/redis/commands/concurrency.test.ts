@@ -102,8 +102,6 @@ const samples: Record<string, readonly [DataType, string]> = {
   zunion: [sorted, "2 $1 $2 WITHSCORES"],
   zunionstore: [sorted, "$1 2 $1 $2"],
 };
-/** The documented exceptions: outside MULTI, each key is a step of its own. */
-const perKey = new Set(["mget", "exists", "del", "unlink", "touch"]);
 const unordered = new Set(["smembers", "sdiff", "sinter", "sunion"]);
 
 type Command = readonly [string, ...string[]];
@@ -154,25 +152,12 @@ function permutations<T>(items: readonly T[]): T[][] {
   );
 }
 
-function stepsOf(action: Action): Action[] {
-  const [name, ...args] = action[0]!;
-  return action.length === 1 && perKey.has(name) ? args.map((key) => [[name, key]]) : [action];
-}
-
-/** The replies of an action, from those of its steps. */
-function merged(steps: unknown[][]): unknown[] {
-  if (steps.length === 1) return steps[0]!;
-  const replies = steps.flat();
-  return [Array.isArray(replies[0]) ? replies.flat() : (replies as number[]).reduce((a, b) => a + b)];
-}
-
 /** The replies and the final state of every serial order on Redis. */
 async function serialOutcomes(reset: Action, actions: Action[], read: Action): Promise<string[]> {
-  const steps = actions.map(stepsOf);
   const outcomes = new Set<string>();
-  for (const order of permutations(steps.flat())) {
+  for (const order of permutations(actions)) {
     const [, ...replies] = await Promise.all([reset, ...order, read].map((step) => perform(redis, step)));
-    const byAction = steps.map((own) => merged(own.map((step) => replies[order.indexOf(step)]!)));
+    const byAction = actions.map((action) => replies[order.indexOf(action)]);
     outcomes.add(JSON.stringify([byAction, replies.at(-1)]));
   }
   return [...outcomes];
@@ -197,9 +182,7 @@ describe.each(["bare", "in MULTI"])("%s", (mode) => {
         ...(mode === "bare" ? [] : read),
       ];
       const changes = [a, b].flatMap((key) => type.changes.map((change) => commandOf(change, key)));
-      const actions = [subject(a, b, c), subject(b, a, c), [...read, ...changes]];
-      // With a step per key there are enough orders already.
-      if (mode !== "bare" || !perKey.has(name)) actions.push([commandOf(type.write, a)]);
+      const actions = [subject(a, b, c), subject(b, a, c), [...read, ...changes], [commandOf(type.write, a)]];
       const allowed = await serialOutcomes(reset, actions, read);
       expect(allowed.join()).not.toMatch(/ERR (?!no such key)|WRONGTYPE|NOSCRIPT/);
 

@@ -13,7 +13,7 @@ export interface Atomic {
   readonly replies: readonly Value[] | undefined;
   readonly invokedAt: number;
   readonly returnedAt: number;
-  /** An earlier operation in the same pipeline that shares a key with this one. */
+  /** The operation before this one in its pipeline. */
   readonly after?: Atomic | undefined;
 }
 
@@ -22,6 +22,8 @@ const model: Record<string, (state: State, ...args: string[]) => Value> = {
   MGET: (state, ...keys) => keys.map((key) => state[key]!),
   LRANGE: (state, key) => state[key]!,
   SMEMBERS: (state, key) => state[key]!,
+  EXISTS: (state, ...keys) => String(keys.filter((key) => state[key] !== null).length),
+  DEL: (state, ...keys) => String(keys.filter((key) => model.GETDEL!(state, key) !== null).length),
   PUBLISH: () => "0",
   SET: setAll,
   MSET: setAll,

@@ -39,9 +39,12 @@ export class Round {
   readonly outcomes: Outcome[] = [];
   /** Selects the round's few kinds of action, each by a fraction. A narrow mix makes their races more likely. */
   readonly mix: readonly number[];
+  /** All actions are pipelines. */
+  readonly isPipelined: boolean;
   #clock = 0;
 
-  constructor(random: Random) {
+  constructor(random: Random, isPipelined: boolean) {
+    this.isPipelined = isPipelined;
     this.mix = Array.from({ length: random.integer(2, 6) }, () => random.next());
   }
 
@@ -94,7 +97,8 @@ export class TransactionClient {
     for (let i = 0; i < actions && !this.#connection.isClosed; i++) {
       await sleep(this.#process.runtime, this.#random.between(0, 2));
       const index = Math.floor(this.#random.pick(this.#round.mix) * this.#actions.length);
-      await this.#actions[index]!(`<${this.#round.tick()}>`);
+      if (this.#round.isPipelined) await this.#randomPipeline();
+      else await this.#actions[index]!(`<${this.#round.tick()}>`);
     }
     this.disconnect();
   }
@@ -163,16 +167,42 @@ export class TransactionClient {
     return ["SMOVE", ...this.#two(sets), this.#random.pick(items)];
   }
 
-  async #setThenGet(id: string): Promise<void> {
+  #setThenGet(id: string): Promise<void> {
     const [first, second] = this.#two(registers);
-    const [set, get] = [
+    return this.#pipeline([
       ["MSET", first, id, second, id],
       ["GET", second],
-    ];
+    ]);
+  }
+
+  #randomPipeline(): Promise<void> {
+    const random = this.#random;
+    const commandOf = (): Command => {
+      const id = `<${this.#round.tick()}>`;
+      const [first, second] = this.#two(registers);
+      const log = random.pick(logs);
+      const commands = [
+        ["APPEND", log, id],
+        ["SET", first, id],
+        ["GET", first],
+        ["GET", log],
+        ["MGET", first, second, log],
+        ["EXISTS", first, second],
+        ["DEL", first, second],
+        ["MSET", first, id, second, id],
+      ];
+      // Only the logs show the order of all writes.
+      return commands[random.chance(0.5) ? 0 : Math.floor(random.pick(this.#round.mix) * commands.length)]!;
+    };
+    return this.#pipeline(Array.from({ length: random.integer(2, 8) }, commandOf));
+  }
+
+  async #pipeline(commands: readonly Command[]): Promise<void> {
     const invokedAt = this.#round.tick();
-    const replies = await this.#send([set, get]);
-    const after = this.#record("resumable", [set], invokedAt, asArray(replies[0]));
-    this.#record("resumable", [get], invokedAt, asArray(replies[1]), after);
+    const replies = await this.#send(commands);
+    let after: Outcome | undefined;
+    for (const [i, command] of commands.entries())
+      after = this.#record("resumable", [command], invokedAt, asArray(replies[i]), after);
   }
 
   /** The value that it read must still be there at the commit, so the read is recorded as part of the transaction. */

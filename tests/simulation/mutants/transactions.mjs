@@ -26,6 +26,10 @@ export const transactions = {
       becomes: "false",
     },
   ],
+  /** Other requests ignore reservations. */
+  bypassReservation: [
+    { file: "node/partition/slot-locks.ts", within: "#meetsReservation", becomes: "return false;" },
+  ],
   /** A transaction across partitions takes no locks. */
   execWithoutLocks: [
     {

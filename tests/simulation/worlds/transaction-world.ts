@@ -1,5 +1,5 @@
 /**
- * Redis clients at different nodes run commands, transactions and scripts across slots, in short rounds with one event
+ * Redis clients at different nodes run commands, pipelines, transactions and scripts across slots, in short rounds with one event
  * each. It checks the guarantee in `docs/reference/redis.md#isolation`: strict serializability, or less in a round with a failure.
  */
 import { incompletePartitions } from "../../../src/ring/partition-map/partition-map.ts";
@@ -18,7 +18,8 @@ import { Cluster, type ClusterNode, leaseMs } from "../cluster.ts";
 import { type SimNode, Simulation } from "../fakes/sim-runtime.ts";
 import type { Random } from "../random.ts";
 
-const rounds = 3;
+/** The last one has pipelines. */
+const rounds = 4;
 const clientsPerRound = 5;
 const actionsPerClient = 7;
 const readsPerRound = 40;
@@ -70,19 +71,20 @@ export class TransactionWorld {
   async run(): Promise<readonly string[]> {
     try {
       for (let i = 0; i < 3; i++) this.#start();
-      for (let i = 0; i < rounds && this.#violations.length === 0; i++) await this.#playRound();
+      for (let i = 0; i < rounds && this.#violations.length === 0; i++)
+        await this.#playRound(i === rounds - 1);
     } catch (error) {
       this.#violations.push(String(error));
     }
     return this.#violations;
   }
 
-  async #playRound(): Promise<void> {
+  async #playRound(isPipelined: boolean): Promise<void> {
     const { sim } = this;
     const cluster = this.#cluster;
     const event = cluster.nodes.length < 3 ? "join" : this.#random.pick(events);
     await this.#until("the cluster settles", () => this.#isSettled(event !== "join"));
-    const round = new Round(this.#random);
+    const round = new Round(this.#random, isPipelined);
     const connect = (i: number): TransactionClient =>
       new TransactionClient(
         cluster,
@@ -103,7 +105,8 @@ export class TransactionWorld {
     const reader = connect(this.#random.integer(0, clientsPerRound));
     const finished = Promise.all([
       ...clients.map((client) => client.run(actionsPerClient)),
-      reader.read(readsPerRound),
+      // A replica may show the writes of a pipeline in another order.
+      reader.read(isPipelined ? 0 : readsPerRound),
     ]);
     // Between the check of a WATCH and its writes is the worst moment, and a short one.
     if (event !== "leave") await sim.runUntil(() => this.#isLocked(counter), this.#random.between(0, 15));

@@ -46,7 +46,7 @@ export function evaluating(variant: Variant): Pick<CommandDefinition, "plan" | "
     },
     handle(call) {
       const request = resolve(call.session, call.args, variant);
-      if (isEvaluation(request)) evaluate(call, request);
+      if (isEvaluation(request)) call.exclusively(() => evaluate(call, request));
       else executePlan(call, () => request);
     },
   };

@@ -9,6 +9,7 @@ import { integerOf } from "../../../storage/integer.ts";
 import { type Key, keyOf } from "../../../storage/span.ts";
 import type { Handler } from "../../execution/call.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";
+import { eachKey } from "../../execution/each-key.ts";
 import { executeOnKeys, fitsOneOperation } from "../../execution/multi-key.ts";
 import { executePlan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { writeResult } from "../../execution/write-result.ts";
@@ -17,16 +18,17 @@ import { parseDatabase } from "../../registry/stored-keys.ts";
 import { expiryOf, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
 
-/** The reply is a number of keys. */
-function counted(code: CodeOf<"delete" | "exists">): Planner {
-  return (args) => (fitsOneOperation(args) ? planOfOne(operation(code, args.slice(1))) : undefined);
-}
-
-function countedAcrossPartitions(code: CodeOf<"delete" | "exists">): Handler {
-  return (call) =>
+/** For a command whose reply is a number of keys. */
+function counted(code: CodeOf<"delete" | "exists">): { plan: Planner; handle: Handler } {
+  const plan: Planner = (args) =>
+    fitsOneOperation(args) ? planOfOne(operation(code, args.slice(1))) : undefined;
+  const inChunks: Handler = (call) =>
     executeOnKeys(call, code, 1, (error, count) =>
       error === undefined ? call.integer(count) : call.fail(error),
     );
+  const reply = (out: ReplyWriter, results: readonly Result[]): void =>
+    out.integer(results.reduce((sum: number, count) => sum + (typeof count === "number" ? count : 0), 0));
+  return { plan, handle: eachKey({ code, reply, otherwise: (call) => executePlan(call, plan, inChunks) }) };
 }
 
 const expireFlags: Readonly<Record<string, number>> = {
@@ -99,10 +101,8 @@ export const keyCommands = defineCommands("generic", {
     categories: "keyspace write slow",
     tips: "request_policy:multi_shard response_policy:agg_sum",
     keys: [keysFrom(1, "RM delete")],
-    plan: counted(Code.delete),
+    ...counted(Code.delete),
     decoder: { code: Code.delete },
-    across: countedAcrossPartitions(Code.delete),
-    isolation: "perKey",
   },
   unlink: {
     summary: "Same as DEL",
@@ -112,9 +112,7 @@ export const keyCommands = defineCommands("generic", {
     categories: "keyspace write fast",
     tips: "request_policy:multi_shard response_policy:agg_sum",
     keys: [keysFrom(1, "RM delete")],
-    plan: counted(Code.delete),
-    across: countedAcrossPartitions(Code.delete),
-    isolation: "perKey",
+    ...counted(Code.delete),
   },
   exists: {
     summary: "Counts how many of the named keys are present",
@@ -124,10 +122,8 @@ export const keyCommands = defineCommands("generic", {
     categories: "keyspace read fast",
     tips: "request_policy:multi_shard response_policy:agg_sum",
     keys: [keysFrom(1, "RO")],
-    plan: counted(Code.exists),
+    ...counted(Code.exists),
     decoder: { code: Code.exists },
-    across: countedAcrossPartitions(Code.exists),
-    isolation: "perKey",
   },
   touch: {
     summary: "Same as EXISTS",
@@ -137,9 +133,7 @@ export const keyCommands = defineCommands("generic", {
     categories: "keyspace read fast",
     tips: "request_policy:multi_shard response_policy:agg_sum",
     keys: [keysFrom(1, "RO")],
-    plan: counted(Code.exists),
-    across: countedAcrossPartitions(Code.exists),
-    isolation: "perKey",
+    ...counted(Code.exists),
   },
   type: {
     summary: "Reports the data type of a value",

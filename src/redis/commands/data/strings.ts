@@ -6,9 +6,11 @@ import { boundedNumber, deltaOf, SetFlag } from "../../../engine/operations/type
 import { integerMin, integerOf, smallIntegerAt } from "../../../storage/integer.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
+import { eachKey } from "../../execution/each-key.ts";
 import { executeOnKeys, fitsOneOperation, operationOnKeys } from "../../execution/multi-key.ts";
 import { forEachKey } from "../../execution/operation-list.ts";
 import { executePlan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { writeValues } from "../../execution/write-result.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import {
   expiryOf,
@@ -253,7 +255,9 @@ export const stringCommands = defineCommands("string", {
     tips: "request_policy:multi_shard",
     keys: [keysFrom(1, "RO access")],
     plan: mget,
-    handle: mgetOr((call) => executePlan(call, mget)),
+    handle: mgetOr(
+      eachKey({ code: Code.get, reply: writeValues, otherwise: (call) => executePlan(call, mget) }),
+    ),
     decoder: { code: Code.get, repeats: true },
   },
   mset: {
