@@ -3,6 +3,7 @@ import { createCache as createManager } from "cache-manager";
 import Keyv from "keyv";
 import { createStorage } from "unstorage";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { inOtherProcess } from "../../tests/adapters/session-site.ts";
 import { mayChange } from "../engine/operations/execute.ts";
 import { type Cache, createCache, Embedded, RingcacheError } from "../index.ts";
 import { createTestCache } from "../testing.ts";
@@ -52,7 +53,9 @@ test("the cache's defaults don't change how long the entries of an adapter live"
   await storeResponse(new UndiciRingcache(cache), 3_600_000);
   const cacheControl = { revalidate: 60, expire: 3_600 };
   await new (nextCaches({ cache }).CacheHandler)({}).set("/page", { kind: "APP_PAGE" }, { cacheControl });
-  await new Promise((resolve) => new RingcacheSessionStore(cache, { ttl: "1h" }).set("id", {}, resolve));
+  await new Promise((resolve) =>
+    new RingcacheSessionStore(inOtherProcess(cache), { ttl: "1h" }).set("id", {}, resolve),
+  );
   cache.advance("50m");
   expect(await keysOf(cache)).toEqual([
     "keyv",

@@ -70,8 +70,11 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     await cache.getOrSet("missing", () => undefined, { negativeTtl: "1h" });
     await cache.set("stale", 1, { stale: "1h" });
     await cache.expire("stale");
-    await cache.set("lock:job", 1);
-    expect([await all(cache.keys()), await all(cache.entries())]).toEqual([["lock:job"], [["lock:job", 1]]]);
+    await cache.set("lock:door", 1);
+    expect([await all(cache.keys()), await all(cache.entries())]).toEqual([
+      ["lock:door"],
+      [["lock:door", 1]],
+    ]);
   });
 
   test("loading the same key is recursion only within one cluster", async () => {
@@ -140,13 +143,13 @@ describe.each(entryPoints)("$name", (entryPoint) => {
       await cache.expire(revalidate);
       expect(await cache.getOrSet(revalidate, fail, { revalidate })).toBe(1);
     }
-    expect(await cache.getOrSet("bigint", () => 1n)).toBe(1n);
+    expect(await cache.getOrSet("pattern", () => /a/)).toEqual(/a/);
     await member.namespace("errors", { serializer: "string" }).set("text", "Alice");
     expect((await cache.getOrSetMany(["text"], () => [["text", 1]])).get("text")).toBe(1);
     expect(onError.mock.calls).toMatchObject([
       [{ code: "FACTORY_FAILED" }, { key: "background", namespace: "errors", reason: "factory" }],
       [{ code: "FACTORY_FAILED" }, { key: "wait", reason: "factory" }],
-      [{ code: "FIELD_INVALID" }, { key: "bigint", reason: "store" }],
+      [{ code: "FIELD_INVALID" }, { key: "pattern", reason: "store" }],
       [{ code: "VALUE_UNDECODABLE" }, { key: "text", reason: "decode" }],
     ]);
   });

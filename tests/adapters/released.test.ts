@@ -13,7 +13,16 @@ import { UndiciRingcache } from "../../src/adapters/undici.ts";
 import driver from "../../src/adapters/unstorage.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
 import { folderOf, lastRelease, releases } from "../releases/releases.ts";
-import { addToCart, cacheWithClock, call, libraries, logIn, startSite, userOf } from "./session-site.ts";
+import {
+  addToCart,
+  cacheWithClock,
+  call,
+  inOtherProcess,
+  libraries,
+  logIn,
+  startSite,
+  userOf,
+} from "./session-site.ts";
 
 describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version", ({ version, commit }) => {
   /** 0.2.0 ignored a Keyv namespace without a key prefix, and the `base` of unstorage. */
@@ -32,11 +41,11 @@ describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version"
   test("Keyv reads what the release stored", async () => {
     const { KeyvRingcache: Old } = await released("keyv");
     for (const options of [{}, { namespace: "users" }, { namespace: "" }]) {
-      await new Keyv(new Old(cache), options).set("1", options);
+      await new Keyv(new Old(inOtherProcess(cache)), options).set("1", options);
       expect(await new Keyv(new KeyvRingcache(cache), options).get("1")).toEqual(options);
     }
     const unprefixed = { namespace: "users", useKeyPrefix: false };
-    await new Keyv(new Old(cache), unprefixed).set("2", "unprefixed");
+    await new Keyv(new Old(inOtherProcess(cache)), unprefixed).set("2", "unprefixed");
     const reader = new Keyv(new KeyvRingcache(cache), hasNamespaces ? unprefixed : { namespace: "" });
     expect(await reader.get("2")).toBe("unprefixed");
   });
@@ -126,7 +135,10 @@ describe(`the session store of ${lastRelease.version}`, () => {
       const { RingcacheSessionStore: Old } = await import(join(folderOf(commit), "dist/adapters/session.js"));
       const start = (store: RingcacheSessionStore) =>
         startSite(library, store, { cookie: { maxAge: 3_600_000 } });
-      const [old, current] = [await start(new Old(cache)), await start(new RingcacheSessionStore(cache))];
+      const [old, current] = [
+        await start(new Old(inOtherProcess(cache))),
+        await start(new RingcacheSessionStore(cache)),
+      ];
       for (const [one, other] of [
         [old, current],
         [current, old],
@@ -136,7 +148,10 @@ describe(`the session store of ${lastRelease.version}`, () => {
         expect((await one(addToCart, cookie)).result).toBe("bookbook");
         const logOut = () => one(({ session }) => call(session, "destroy"), cookie);
         await current((request) => logOut().then(() => addToCart(request)), cookie);
-        expect([await call(new Old(cache), "all"), await call(new Old(cache), "length")]).toEqual([{}, 0]);
+        expect([
+          await call(new Old(inOtherProcess(cache)), "all"),
+          await call(new Old(inOtherProcess(cache)), "length"),
+        ]).toEqual([{}, 0]);
       }
     },
   );
@@ -150,7 +165,10 @@ describe(`the session store of ${lastRelease.version}`, () => {
       const { cache, advance } = await cacheWithClock();
       const { RingcacheSessionStore: Old } = await import(join(folderOf(commit), "dist/adapters/session.js"));
       const start = (Store: typeof RingcacheSessionStore) =>
-        startSite(library, new Store(cache, { ttl: "1h" }), { cookie: settings, rolling: true });
+        startSite(library, new Store(inOtherProcess(cache), { ttl: "1h" }), {
+          cookie: settings,
+          rolling: true,
+        });
       const sites = [await start(Old), await start(RingcacheSessionStore)];
       const { cookie } = await sites[1]!(logIn);
       const key = (await cache.keys().next()).value!;

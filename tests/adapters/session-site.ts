@@ -8,8 +8,11 @@ import type expressSession from "express-session";
 import fastify, { type FastifyPluginCallback } from "fastify";
 import { expect, onTestFinished, vi } from "vitest";
 import type { RingcacheSessionStore } from "../../src/adapters/session.ts";
-import type { Cache } from "../../src/library/cache.ts";
+import { Cache } from "../../src/library/cache.ts";
+import { Codec } from "../../src/library/encoding/codec.ts";
 import { adapterOptions } from "../../src/library/namespaces.ts";
+import { queryBackendMethod } from "../../src/library/query-backend.ts";
+import { Host } from "../../src/library/requests/host.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
 import { requireUpstream } from "../support/upstream.ts";
 
@@ -134,4 +137,11 @@ export async function cacheWithClock(): Promise<{ cache: TestCache; advance(ms: 
 /** The entries of a session store, which the cache's own methods refuse. */
 export function sessionEntriesOf(cache: Cache): Cache {
   return cache.namespace("session", adapterOptions({ holdsSessions: true }));
+}
+
+/** The same test cache as another process sees it, which has no session store yet. */
+export function inOtherProcess(cache: Cache): Cache {
+  const host = new Host(Object(cache)[queryBackendMethod](9).host.handle);
+  host.stopDeferring();
+  return new Cache(host, { codec: new Codec({}) });
 }
