@@ -96,7 +96,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     ]);
     expect(all.told).toContainEqual({ type: "invalidate", tag: "t", mode: "delete" });
     expect(all.told).toContainEqual({ type: "invalidate", tag: "s", mode: "expire" });
-    await entries.clear();
+    await entries.clear({ all: true });
     await until(() => all.told.some(({ type }) => type === "clear"), "the clear event is delivered");
     expect(all.told.filter(({ type }) => type === "clear")[0]).toEqual({ type: "clear", prefix: "" });
     stop.abort();

@@ -165,7 +165,7 @@ test.each([
 });
 
 test.each([
-  ["", { tags: ["a", "b"], other: [1] }],
+  ["", { tags: ["a", "b"] }],
   ["", { Tag: "b" }],
   ["?tags=a,b", {}],
   ["?tag=b", { tags: ["a"] }],

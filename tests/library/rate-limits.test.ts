@@ -155,7 +155,7 @@ test("a process reports its calls however it ends, except by kill -9", async () 
     await allowed(others[i]!, `${i}`, 10);
     others[i]!.send(JSON.stringify([0, end]));
     await others[i]!.exited;
-    expect(await survivor!.run(`return cache.get("rate-limit:3600000;10000000:${i}")`), end).toBe(count);
+    expect(await survivor!.run(`return cache.get("rate-limit:3600000;1000:${i}")`), end).toBe(count);
   }
 });
 

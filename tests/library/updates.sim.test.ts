@@ -175,7 +175,7 @@ describe.each(placements)("update with a node $name", ({ threads }) => {
       ["a"],
       ["a", "b"],
       "Error: no",
-      undefined,
+      expect.stringContaining("modified its argument"),
       ["a", "b", "c"],
     ]);
     expect(writes()).toBe(2);

@@ -76,7 +76,7 @@ test("a restore counts unrestorable entries as expired, and doesn't replace live
   const counts = { stored: count, kept: 0, expired: count + 1 };
   await fill(app);
   expect(await ringcache("backup", file)).toMatchObject({ entries: 2 * count + 1 });
-  await app.run("await cache.clear()");
+  await app.run("await cache.clear({ all: true })");
   expect(await ringcache("restore", file)).toEqual(counts);
   expect(await found(app)).toEqual(onlyOrdinary);
   await fill(app, "new");
@@ -116,7 +116,7 @@ test("an export leaves out unrestorable entries, which would return from Redis w
   expect(await redis.keys("*").finally(() => redis.disconnect())).toHaveLength(count);
   expect(await app.run("let n = 0; for await (const _ of cache.keys()) n++; return n")).toBe(2 * count + 1);
   expect(await ringcache("export", url, "--verify")).toMatchObject({ copied: count, problems: [] });
-  await app.run("await cache.clear()");
+  await app.run("await cache.clear({ all: true })");
   await ringcache("import", url);
   expect(await found(app)).toEqual(onlyOrdinary);
 });

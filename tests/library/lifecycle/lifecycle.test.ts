@@ -131,7 +131,10 @@ test("calls made before a background join wait for it, keep their order and are 
   onTestFinished(() => cache.close().then(() => warnings.mockRestore()));
   const users = cache.namespace("users");
   expect(() => cache.node).toThrow("has not joined");
-  expect(await users.getOrSet("a", () => 0, { forceFresh: true })).toBe(0);
+  expect(await users.getOrSet("a", () => 0)).toBe(0);
+  await expect(users.getOrSet("a", () => 0, { forceFresh: true })).rejects.toMatchObject({
+    code: "NOT_READY",
+  });
   expect([...(await users.getOrSetMany(["a"], () => [["a", 0]]))]).toEqual([["a", 0]]);
   await expect(users.getOrSet("a", () => 0, { whenUnavailable: "throw" })).rejects.toMatchObject({
     code: "NOT_READY",
