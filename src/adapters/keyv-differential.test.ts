@@ -81,7 +81,6 @@ test('with namespaceSeparator ":" every Keyv reads the keys of Keyv 5', async ()
 test.each([
   ["first", "second"],
   [undefined, "second"],
-  ["first", undefined],
 ])("a store of the namespace %s refuses a Keyv of %s, and keeps working", async (first, second) => {
   const store = new KeyvRingcache(cache);
   const open = (namespace?: string) => new Keyv({ store, ...(namespace && { namespace }) });

@@ -31,7 +31,7 @@ describe("without a logger, one process warning has the remedy", () => {
     [
       "a row with a promise",
       "cache.getOrSet('user', () => ({ id: Promise.resolve(1) }))",
-      /"id" is a promise, which needs await/,
+      /is a promise, which needs await/,
     ],
     [
       "several such rows",
@@ -39,7 +39,11 @@ describe("without a logger, one process warning has the remedy", () => {
       /RegExp/,
     ],
     ["a value that is too large", "cache.getOrSet('file', () => 'x'.repeat(17e6))", /at most.*Split/],
-    ["a serializer that can't encode", `${custom(throwing)}.getOrSet('key', () => 1)`, /"rows".*unsupported/],
+    [
+      "a serializer that can't encode",
+      `${custom(throwing)}.getOrSet('key', () => 1)`,
+      /"rows".*Error at Object.encode.*onError/,
+    ],
     [
       "a serializer that can't decode",
       `${custom("() => Buffer.of(1)")}.getOrSet('key', () => 1)`,

@@ -6,21 +6,17 @@ import { Redis } from "ioredis";
 import { createClient } from "redis";
 import { describe, expect, onTestFinished, test } from "vitest";
 import type { Cache } from "../../src/index.ts";
+import { createTestCache } from "../../src/testing.ts";
 import { entryPoints } from "../support/entry-points.ts";
 
 const mb = 1024 ** 2;
 const ids = Array.from({ length: 300 }, (_, i) => `${i}`);
 
 /** Each page is read three times, so that the policy prefers it to entries that were only written. */
-async function loadPages(
-  cache: Cache,
-  megabytes: number,
-  pageBytes: number,
-  name = `${pageBytes}`,
-): Promise<void> {
+async function loadPages(cache: Cache, megabytes: number, pageBytes: number): Promise<void> {
   const page = "x".repeat(pageBytes);
   for (let batch = 0; batch < megabytes; batch++) {
-    const keys = Array.from({ length: mb / pageBytes }, (_, i) => `page:${name}:${batch}:${i}`);
+    const keys = Array.from({ length: mb / pageBytes }, (_, i) => `page:${pageBytes}:${batch}:${i}`);
     for (const _ of [1, 2, 3]) await Promise.all(keys.map((key) => cache.getOrSet(key, () => page)));
   }
 }
@@ -74,18 +70,15 @@ describe("with Redis libraries", () => {
   });
 });
 
-describe("with more state than memory", () => {
-  const { open } = cluster();
-
-  test("loaded values keep half of what is stored", async () => {
-    const cache = await open(options);
-    for (let batch = 0; batch < 20; batch++) {
-      await cache.setMany(Array.from({ length: 600 }, (_, i) => [`state:${batch}:${i}`, "s".repeat(4_000)]));
-      await loadPages(cache, 1, 4_000, `${batch}`);
-    }
-    const [pages, state] = [await megabytesOf(cache, "page:"), await megabytesOf(cache, "state:")];
-    expect(pages / (pages + state)).toBeCloseTo(0.5, 1);
-  });
+test("with more state than memory, loaded values keep half of what is stored", async () => {
+  await using cache = await createTestCache();
+  const value = "x".repeat(4_000);
+  for (let i = 0; i < 7_000; i++) {
+    await cache.getOrSet(`page:${i}`, () => value);
+    for (const name of ["a", "b"]) await cache.set(`state:${name}:${i}`, value);
+  }
+  const [pages, state] = [await megabytesOf(cache, "page:"), await megabytesOf(cache, "state:")];
+  expect(pages / (pages + state)).toBeCloseTo(0.5, 1);
 });
 
 describe("with all state in one partition", () => {

@@ -202,7 +202,7 @@ test.each(["terminate", "pause"] as const)(
 
 test("a lost cursor invalidates all results", async () => {
   const { queries, cache, sql } = await installed();
-  const change = () => sql(update).then(() => cache.namespace("query-cursors").clear());
+  const change = () => sql(update).then(() => cache.namespace("query-cursors").clear({ all: true }));
   expect(await invalidatedBy(queries, change, [seven, categories])).toHaveLength(2);
 });
 
@@ -242,7 +242,7 @@ test("a writer that begins during the migration that restores the log invalidate
   await writer.query(`BEGIN; ${update}`);
   await sql("COMMIT");
   await queries.sync();
-  await cache.namespace("query-cursors").clear();
+  await cache.namespace("query-cursors").clear({ all: true });
   expect(await invalidatedBy(queries, () => writer.query("COMMIT"))).toEqual([seven]);
 });
 

@@ -11,7 +11,17 @@ import { roles } from "../../users/role.ts";
 import { memberCursorMax, stateChoices } from "../handlers/keys.ts";
 import { nameBytesMax } from "../handlers/sign-in.ts";
 import * as schemas from "./schemas.ts";
-import { count, type Fields, flag, list, nullable, object, type Schema, text } from "./schemas.ts";
+import {
+  closedObject,
+  count,
+  type Fields,
+  flag,
+  list,
+  nullable,
+  object,
+  type Schema,
+  text,
+} from "./schemas.ts";
 
 /** A JSON body's schema, or the media type of another body. */
 export type Body = Schema | string;
@@ -94,9 +104,14 @@ export const descriptions = {
     operationId: "setValue",
     summary: "Store text",
     parameters: conditions,
-    body: object(
+    body: closedObject(
       { key, value: text },
-      { ttl: nullable(duration), stale: nullable(duration), tags: { anyOf: [nullable(tags), tag] } },
+      {
+        ttl: nullable(duration),
+        stale: nullable(duration),
+        tags: { anyOf: [nullable(tags), tag] },
+        tag: { anyOf: [nullable(tags), tag] },
+      },
     ),
     responses: stored,
   },
@@ -109,7 +124,7 @@ export const descriptions = {
   "/invalidate": {
     operationId: "invalidateTag",
     summary: "Invalidate all entries with a tag",
-    body: object({ tag }, { mode: { enum: ["delete", "expire", null] } }),
+    body: closedObject({ tag }, { mode: { enum: ["delete", "expire", null] } }),
     responses: stored,
   },
   "/owner": {

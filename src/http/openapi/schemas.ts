@@ -16,6 +16,11 @@ export function object(required: Fields, optional: Fields = {}): Schema {
   return { type: "object", required: Object.keys(required), properties: { ...required, ...optional } };
 }
 
+/** An object in which unknown fields are refused. */
+export function closedObject(required: Fields, optional: Fields): Schema {
+  return { ...object(required, optional), additionalProperties: false };
+}
+
 export function list(items: Schema): Schema {
   return { type: "array", items };
 }
