@@ -70,10 +70,10 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     await cache.getOrSet("missing", () => undefined, { negativeTtl: "1h" });
     await cache.set("stale", 1, { stale: "1h" });
     await cache.expire("stale");
-    await cache.set("lock:door", 1);
+    await cache.set("lock:other", 1);
     expect([await all(cache.keys()), await all(cache.entries())]).toEqual([
-      ["lock:door"],
-      [["lock:door", 1]],
+      ["lock:other"],
+      [["lock:other", 1]],
     ]);
   });
 
