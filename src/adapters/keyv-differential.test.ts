@@ -89,3 +89,16 @@ test.each([
   expect(() => open(second)).toThrow("create one KeyvRingcache for each");
   expect([await keyv.get("1"), await open(first).get("1")]).toEqual(["value", "value"]);
 });
+
+test("a Keyv without a namespace neither lists nor clears the entries of one that has a namespace", async () => {
+  await cache.clear();
+  const [pages, sessions] = [undefined, "sessions"].map(
+    (namespace) => new Keyv({ store: new KeyvRingcache(cache), namespace } as object),
+  );
+  const keys = Array.from({ length: 1_500 }, (_, i) => `page:${i}`);
+  await pages!.setMany(keys.map((key) => ({ key, value: 1 })));
+  await sessions!.set("alice", 2);
+  expect([...(await entriesOf(pages!)).values()]).toEqual(keys.map(() => 1));
+  await pages!.clear();
+  expect([await entriesOf(pages!), await sessions!.get("alice")]).toEqual([new Map(), 2]);
+});

@@ -13,6 +13,7 @@ import type { Cache } from "../library/cache.ts";
 import { settledBatch } from "../library/encoding/results.ts";
 import { type Serializer, structuredSerializer } from "../library/encoding/serializers.ts";
 import { exactly } from "../library/options/entry-options.ts";
+import { KeyRange } from "./shared/key-range.ts";
 
 export interface KeyvStoreEntry {
   readonly key: string;
@@ -31,6 +32,9 @@ export interface KeyvRingcacheOptions {
 
 /** Longer TTLs, such as `Infinity`, mean no expiry. */
 const ttlMsMax = 100 * 365 * 86_400_000;
+
+/** By cache, the namespaces of this process's stores. */
+const namespacesByCache = new WeakMap<object, Set<string>>();
 
 /** Wraps an object so that each read decodes its own copy. The near cache would freeze and share a plain object. */
 class Unshared {
@@ -70,6 +74,7 @@ export class KeyvRingcache {
   readonly opts = { dialect: "redis", url: "" } as const;
   readonly #cache: Cache<Stored>;
   readonly #separator: string;
+  readonly #namespaces: Set<string>;
   #subscribers = 0;
   #namespace: string | undefined;
   #isKeyv6 = false;
@@ -78,6 +83,8 @@ export class KeyvRingcache {
   constructor(cache: Cache<never> | Cache, options: KeyvRingcacheOptions = {}) {
     requireOptions(options, ["namespaceSeparator"], "KeyvRingcache", '{ namespaceSeparator: ":" }');
     this.#cache = (cache as Cache).namespace<Stored>("keyv", { serializer, failFast: true });
+    this.#namespaces = namespacesByCache.get(cache) ?? new Set();
+    namespacesByCache.set(cache, this.#namespaces);
     this.#separator = options.namespaceSeparator ?? "::";
     if (this.#separator !== "::" && this.#separator !== ":") {
       throw new RingcacheError("OPTION_INVALID", 'namespaceSeparator must be "::" or ":"');
@@ -107,6 +114,7 @@ export class KeyvRingcache {
       );
     }
     this.#namespace = namespace;
+    if (namespace) this.#namespaces.add(namespace);
   }
 
   /** Each Keyv subscribes before it sets its namespace. No event is emitted: errors reject the call. */
@@ -156,27 +164,27 @@ export class KeyvRingcache {
     return await Promise.all(keys.map((key) => this.has(key)));
   }
 
-  /** Removes the entries of this namespace, or all Keyv entries if there is no namespace. */
+  /** Removes the entries of this namespace. */
   async clear(): Promise<void> {
-    const namespace = this.#namespace;
-    if (!namespace) return await this.#cache.clear();
-    // A cache namespace appends the last colon itself.
-    await this.#cache.namespace(this.#addedPrefix(namespace).slice(0, -1)).clear();
-    if (!this.#isKeyv6) await this.#cache.namespace(namespace).clear();
+    for (const range of this.#rangesOf(this.#namespace)) await range.clear(this.#cache);
   }
 
   async *iterator(namespace?: string): AsyncGenerator<[string, string], void> {
-    if (!namespace) return yield* this.#entries("");
-    const prefix = this.#addedPrefix(namespace);
-    for await (const [key, value] of this.#entries(prefix)) yield [key.slice(prefix.length), value];
-    if (!this.#isKeyv6) yield* this.#entries(`${namespace}:`);
+    for (const [i, range] of this.#rangesOf(namespace).entries()) {
+      for await (const [key, value] of this.#cache.entries({ prefix: range.prefix }))
+        if (range.has(key)) yield [i === 0 ? key.slice(range.prefix.length) : key, unwrap(value)!];
+    }
   }
 
   /** Leaves the cache open, because other code may still use it. */
   async disconnect(): Promise<void> {}
 
-  async *#entries(prefix: string): AsyncGenerator<[string, string], void> {
-    for await (const [key, value] of this.#cache.entries({ prefix })) yield [key, unwrap(value)!];
+  /** The first is that of the prefix that this store adds. */
+  #rangesOf(namespace: string | undefined): KeyRange[] {
+    const prefixesOf = (name: string): string[] =>
+      this.#isKeyv6 ? [this.#addedPrefix(name)] : [this.#addedPrefix(name), `${name}:`];
+    const all = [...this.#namespaces].flatMap(prefixesOf);
+    return (namespace ? prefixesOf(namespace) : [""]).map((prefix) => new KeyRange(prefix, all));
   }
 
   #storedKey(given: string): string {

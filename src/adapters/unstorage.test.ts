@@ -48,6 +48,20 @@ test("clearing a base removes only the keys under that base", async () => {
   expect(await driver.getKeys("a:")).toEqual(["a:bc"]);
 });
 
+test("a mount neither lists nor clears the items of one with a longer base", async () => {
+  const own = await createTestCache();
+  const storage = createStorage();
+  storage.mount("cache", ringcache({ cache: own }));
+  storage.mount("db", ringcache({ cache: own, base: "app" }));
+  storage.mount("archive", ringcache({ cache: own, base: "app/old" }));
+  for (const key of ["cache:page", "db:cart", "archive:order"]) await storage.setItem(key, 1);
+  expect((await storage.getKeys()).sort()).toEqual(["archive:order", "cache:page", "db:cart"]);
+  await storage.clear("cache");
+  expect((await storage.getKeys()).sort()).toEqual(["archive:order", "db:cart"]);
+  await storage.clear("db");
+  expect(await storage.getKeys()).toEqual(["archive:order"]);
+});
+
 test("items live for their own ttl, or that of the driver", async () => {
   const storage = createStorage({ driver: ringcache({ cache, ttl: 10 }) });
   await storage.setItem("short", 1, { ttl: 5 });

@@ -12,10 +12,11 @@ import type { Cache } from "../library/cache.ts";
 import { settledBatch } from "../library/encoding/results.ts";
 import { plainJsonSerializer } from "../library/encoding/serializers.ts";
 import { exactly } from "../library/options/entry-options.ts";
+import { KeyRange } from "./shared/key-range.ts";
 import { type AdapterOptions, LazyCache } from "./shared/lazy-cache.ts";
 
 export interface RingcacheDriverOptions extends AdapterOptions {
-  /** A key prefix that separates this mount from others. A mount without one sees, and clears, the keys of all. */
+  /** A key prefix that separates this mount from others. Mounts with the same one share their items. */
   readonly base?: string;
   /** The TTL in seconds of items that are stored without one. Absent or 0: no expiry. */
   readonly ttl?: number;
@@ -43,14 +44,24 @@ export interface RingcacheDriver {
   dispose(): Promise<void>;
 }
 
+/** The prefixes of this process's mounts, by their `cache`. Mounts without one are listed under the driver. */
+const mountsByCache = new WeakMap<object, Set<string>>();
+
 /** Creates the driver. It is the default export, as Nitro expects, and its methods work unbound, as unstorage calls them. */
 export default function ringcacheDriver(options: RingcacheDriverOptions = {}): RingcacheDriver {
   // A Nitro mount also names its `driver` among the options.
   const { base: mountBase, ttl, driver: _, ...rest }: RingcacheDriverOptions & { driver?: string } = options;
   const lazy = new LazyCache(rest);
   lazy.openOnceListening();
-  const withCache = async <T>(call: (cache: Cache<Uint8Array>) => Promise<T>, base?: string): Promise<T> => {
-    const name = joinKeys(["unstorage", mountBase, base]);
+  const name = joinKeys(["unstorage", mountBase]);
+  const mounts = mountsByCache.get(rest.cache ?? ringcacheDriver) ?? new Set();
+  mountsByCache.set(rest.cache ?? ringcacheDriver, mounts.add(`${name}:`));
+  const rangeOf = (prefix: string): KeyRange =>
+    new KeyRange(
+      prefix,
+      [...mounts].flatMap((mount) => (mount.startsWith(`${name}:`) ? mount.slice(name.length + 1) : [])),
+    );
+  const withCache = async <T>(call: (cache: Cache<Uint8Array>) => Promise<T>): Promise<T> => {
     const cache = (await lazy.open()).namespace<Uint8Array>(name, { serializer: "bytes", failFast: true });
     return await call(cache).catch(throwJoinFailure);
   };
@@ -81,10 +92,11 @@ export default function ringcacheDriver(options: RingcacheDriverOptions = {}): R
     getKeys: (base = "") =>
       withCache(async (cache) => {
         const keys: string[] = [];
-        for await (const key of cache.keys({ prefix: base })) keys.push(key);
+        const range = rangeOf("");
+        for await (const key of cache.keys({ prefix: base })) if (range.has(key)) keys.push(key);
         return keys;
       }),
-    clear: (base) => withCache((cache) => cache.clear(), base),
+    clear: (base) => withCache((cache) => rangeOf(joinKeys([base]).replace(/.$/s, "$&:")).clear(cache)),
     dispose: () => lazy.close(),
   };
 }

@@ -33,8 +33,12 @@ function fileWith(name: string, content: string | Buffer): string {
   return join(folder, name);
 }
 
+function commandLineOf(line: string, env: Environment = {}): CommandLine {
+  return parse(line.split(" "), withFiles(env)) as CommandLine;
+}
+
 function valuesOf(line: string, env: Environment = {}): Values {
-  return (parse(line.split(" "), withFiles(env)) as CommandLine).values;
+  return commandLineOf(line, env).values;
 }
 
 test.each<[string, Partial<Values>]>([
@@ -71,9 +75,9 @@ test.each(['"$"', "'$'", "$ ", "$\r", ' "$"\r'])("a variable may be written as %
 });
 
 test("passwords and existing paths keep their quotes and spaces", () => {
-  const values = valuesOf("start", { RINGCACHE_REDIS_PASSWORD: '"pw" \r' });
-  expect(values["redis-password"]).toBe('"pw" ');
-  expect(inputWarnings(values, {})).toEqual([expect.stringContaining("part of the password")]);
+  const line = commandLineOf("start", { RINGCACHE_REDIS_PASSWORD: '"pw" \r' });
+  expect(line.values["redis-password"]).toBe('"pw" ');
+  expect(inputWarnings(line, {})).toEqual([expect.stringContaining("part of the password")]);
   const path = fileWith("spaced ", "");
   expect(valuesOf("start", { RINGCACHE_USERS: path }).users).toBe(path);
 });
@@ -106,11 +110,22 @@ test.each([
   ["RINGCACHE_PASSWORD", "RINGCACHE_REDIS_PASSWORD"],
   ["RINGCACHE_NATS_URL", "RINGCACHE_NATS"],
   ["ringcache_node", "RINGCACHE_NODE"],
-])("the warning about the unknown variable %s suggests %s", (name, near) => {
-  expect(inputWarnings(valuesOf("start"), { [name]: "x" })).toEqual([
+  ["RINGCACHE_PLATFROM", "RINGCACHE_PLATFORM"],
+  ["RINGCACHE_DATA_DIR", "RINGCACHE_DATA"],
+])("the unknown variable %s is refused unless %s is set", (name, near) => {
+  expect(() => inputWarnings(commandLineOf("start"), { [name]: "x" })).toThrow(`did you mean ${near}?`);
+  expect(inputWarnings(commandLineOf("start"), { [name]: "x", [near]: "x" })).toEqual([
     `${name} is unknown and ignored; did you mean ${near}?`,
   ]);
 });
+
+test.each(["start --data folder", "status"])(
+  "an unknown variable that %s doesn't need only warns",
+  (line) => {
+    const env = { RINGCACHE_DATA_DIR: "folder", RINGCACHE_IMAGE_TAG: "1" };
+    expect(inputWarnings(commandLineOf(line), env)).toHaveLength(2);
+  },
+);
 
 test("Kubernetes service links and other commands' variables cause no warning", () => {
   const env = {
@@ -118,14 +133,14 @@ test("Kubernetes service links and other commands' variables cause no warning", 
     RINGCACHE_SERVICE_HOST: "cache",
     RINGCACHE_URL_FILE: "a",
   };
-  expect(inputWarnings(valuesOf("start"), env)).toEqual([]);
+  expect(inputWarnings(commandLineOf("start"), env)).toEqual([]);
 });
 
 test("--host with an address warns and names --http", () => {
-  expect(inputWarnings(valuesOf("start --host 127.0.0.1 --insecure"), {})).toEqual([
+  expect(inputWarnings(commandLineOf("start --host 127.0.0.1 --insecure"), {})).toEqual([
     expect.stringContaining("use --http 127.0.0.1:8080"),
   ]);
-  expect(inputWarnings(valuesOf("start --host cache.example"), {})).toEqual([]);
+  expect(inputWarnings(commandLineOf("start --host cache.example"), {})).toEqual([]);
 });
 
 test("commands fall back only to a development cluster, and only if no node is at the default URL", async () => {

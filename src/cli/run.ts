@@ -165,7 +165,7 @@ export async function run(
       const isClientCommand = !nodeCommands.includes(request.command);
       if (isClientCommand) beforeClientCommand();
       if (request.title !== undefined) process.title = request.title;
-      for (const warning of [...checkFlags(request), ...inputWarnings(request.values, terminal.env)])
+      for (const warning of [...checkFlags(request), ...inputWarnings(request, terminal.env)])
         printError(`ringcache: warning: ${warning}\n`);
       const command = await load(request, terminal, warmedUp, importModule);
       const code = await command();

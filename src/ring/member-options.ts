@@ -17,6 +17,7 @@ import {
 import {
   canHoldOptions,
   described,
+  nearest,
   notOptions,
   pickOptions,
   requireChoice,
@@ -150,6 +151,13 @@ function selectCluster(options: Record<string, unknown>): void {
   options.coordination ??= readCoordination(env);
   options.natsDomain ??= readVariable(nodeVariables.natsDomain, env);
   options.platform ??= readVariable(nodeVariables.platform, env);
+  for (const option of ["coordination", "platform"] as const) {
+    if (options[option] !== undefined) continue;
+    const name = nodeVariables[option].env;
+    const mistyped = Object.keys(env).find((given) => env[given] && nearest(given, [name]) !== undefined);
+    if (mistyped !== undefined && !mistyped.endsWith("_FILE") && mistyped !== name)
+      refuse(`${mistyped} is unknown, and ${option} isn't set; did you mean ${name}?`);
+  }
 }
 
 /** Returns the options with `whenHookFails` spelled as the ring expects it. Throws OPTION_INVALID. */

@@ -282,7 +282,8 @@ test("docs/reference/options.md is the table of options", async () => {
     "",
 
     "**Environment values** are stripped of surrounding whitespace and quotes. A password keeps both, with a warning; only a",
-    "trailing line break is removed. An unknown `RINGCACHE_` variable, or a flag that has no effect, causes a warning.",
+    "trailing line break is removed. An unknown `RINGCACHE_` variable is an error if it resembles one that the command would use and that",
+    "isn't set. Any other, or a flag that has no effect, causes a warning.",
     "",
     "**Files of `node --env-file`** are read a second time, to restore settings that Node's parser drops.",
     "",

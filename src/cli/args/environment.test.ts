@@ -5,7 +5,7 @@ import { afterAll, expect, test } from "vitest";
 import type { Environment } from "../../config/variables/variable.ts";
 import { withFiles } from "./environment.ts";
 import { inputWarnings } from "./input-warnings.ts";
-import { parse } from "./parse.ts";
+import { type CommandLine, parse } from "./parse.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "ringcache-environment-"));
 const secret = join(folder, "secret");
@@ -59,7 +59,7 @@ test("a byte order mark from an environment file is not part of a variable's nam
   expect(valuesOf({ "\uFEFFRINGCACHE_REDIS_PASSWORD": "pw" })["redis-password"]).toBe("pw");
   expect(valuesOf({ "\uFEFFRINGCACHE_USERS_FILE": secret }).users).toBe(secret);
   expect(valuesOf({ "\uFEFFRINGCACHE_NODE": "file", RINGCACHE_NODE: "real" }).node).toBe("real");
-  expect(inputWarnings(valuesOf({}), { "\uFEFFRINGCACHE_MAXMEMORY": "1gb" })).toEqual([
-    "RINGCACHE_MAXMEMORY is unknown and ignored; did you mean RINGCACHE_MAX_MEMORY?",
-  ]);
+  expect(() =>
+    inputWarnings(parse(["start"], {}) as CommandLine, { "\uFEFFRINGCACHE_MAXMEMORY": "1gb" }),
+  ).toThrow(/^RINGCACHE_MAXMEMORY is unknown; did you mean RINGCACHE_MAX_MEMORY/);
 });

@@ -4,7 +4,9 @@ import { nearest } from "../../config/options.ts";
 import type { Environment } from "../../config/variables/variable.ts";
 import { unquoted, withCleanNames } from "../../config/variables/variable.ts";
 import { formatAddress } from "../../net/addresses.ts";
-import { options, type Values } from "./options.ts";
+import { CommandError } from "./command-error.ts";
+import { type OptionName, options, type Values } from "./options.ts";
+import type { CommandLine } from "./parse.ts";
 
 const prefix = "RINGCACHE_";
 const variables = Object.values(options)
@@ -12,26 +14,35 @@ const variables = Object.values(options)
   // An application's container has those of `ringcache/postgres/register` too.
   .concat("RINGCACHE_DATABASE_URL", "RINGCACHE_EXCEPT");
 
-export function inputWarnings(values: Values, env: Environment): string[] {
+/** Throws a {@link CommandError} if the command would run with a default in place of a mistyped variable. */
+export function inputWarnings(line: CommandLine, env: Environment): string[] {
   return [
-    ...unknownVariables(withCleanNames(env)),
-    ...hostAsListenAddress(values),
-    ...paddedPassword(values),
+    ...unknownVariables(line, withCleanNames(env)),
+    ...hostAsListenAddress(line.values),
+    ...paddedPassword(line.values),
   ];
 }
 
-function unknownVariables(env: Environment): string[] {
+function unknownVariables(line: CommandLine, env: Environment): string[] {
   return Object.keys(env)
     .filter((name) => name.toUpperCase().startsWith(prefix) && !variables.includes(name))
     .filter((name) => !isServiceLink(name, env[name]))
     .map((name) => {
       const near = nearestVariable(name.slice(prefix.length).toUpperCase());
-      const advice =
-        near === undefined
-          ? "`ringcache start --help` lists the variables."
-          : `did you mean ${prefix}${near}?`;
-      return `${name} is unknown and ignored; ${advice}`;
+      if (near === undefined)
+        return `${name} is unknown and ignored; \`ringcache start --help\` lists the variables.`;
+      if (env[name] && usesDefault(line, env, prefix + near))
+        throw new CommandError(`${name} is unknown; did you mean ${prefix}${near}?`, 2);
+      return `${name} is unknown and ignored; did you mean ${prefix}${near}?`;
     });
+}
+
+function usesDefault({ command, flags }: CommandLine, env: Environment, variable: string): boolean {
+  return Object.entries(options).some(([name, option]) => {
+    const names = [`${option.env}`, `${option.env}_FILE`];
+    const isSet = flags.has(name as OptionName) || names.some((one) => env[one]);
+    return names.includes(variable) && option.commands.includes(command) && !isSet;
+  });
 }
 
 function nearestVariable(word: string): string | undefined {

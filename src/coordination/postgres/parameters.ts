@@ -3,6 +3,7 @@
  * destination is either honoured or refused. No error quotes a value, which may be part of a password.
  */
 import { RingcacheError } from "../../base/errors.ts";
+import { nearest } from "../../config/options.ts";
 import { type Environment, readService } from "./libpq-files.ts";
 
 /** The parameters that are read, each with its environment variable. */
@@ -63,7 +64,7 @@ const limits: readonly (readonly [Name, readonly string[], string])[] = [
   ["scram_server_key", [], "use a password"],
 ];
 
-const securityLike = /^(ssl|tls|gss|require|channel|reject)[\w-]{0,40}$/i;
+const securityLike = /^(ssl|tls|gss|require|channel|reject|ringcache)[\w-]{0,40}$/i;
 /** These enable features that stay off, so ignoring them weakens nothing. */
 const harmless = ["sslcompression", "sslkeylogfile", "gsslib", "gssdelegation"];
 
@@ -81,9 +82,15 @@ export class ConnectionParameters {
     for (const [name, accepted, why] of limits) {
       if (!["", ...accepted].includes(this.get(name))) this.refuse(name, why);
     }
+    // Every TLS parameter begins with `ssl`, so that one would be suggested for all.
+    const known = Object.keys(variables).filter((name) => name !== "ssl");
+    for (const name of this.suspicious) {
+      const meant = nearest(name, known);
+      if (meant !== undefined) invalid(`has the unknown parameter ${name}; did you mean ${meant}?`);
+    }
   }
 
-  /** Unknown parameters whose names suggest a security requirement, such as a misspelled `sslMode`. */
+  /** Unknown parameters whose names suggest a security requirement or a setting of ringcache. */
   get suspicious(): string[] {
     return [...this.#url.keys(), ...this.#service.keys()].filter(
       (name) => securityLike.test(name) && !Object.hasOwn(variables, name) && !harmless.includes(name),

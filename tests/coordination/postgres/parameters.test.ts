@@ -162,11 +162,22 @@ test.for(cases)("connecting to PostgreSQL with %s gives %s", async ([given, expe
   expect(stdout.trim()).toBe(ofPsql ?? (connects ? expected : ""));
 });
 
-test("a misspelled security parameter causes a warning", async () => {
-  const url = `${server.url}?sslMode=verify-full&sslcompression=0&connection_limit=1`;
+test.each([
+  ["sslMode=verify-full", "sslmode"],
+  ["ssl-mode=require", "sslmode"],
+  ["ringcache_shema=staging", "ringcache_schema"],
+])("the misspelled parameter %s is refused", async (query, meant) => {
+  await expect(connectPostgres({ url: `${server.url}?${query}`, runtime, log })).rejects.toMatchObject({
+    code: "OPTION_INVALID",
+    message: expect.stringContaining(`did you mean ${meant}?`),
+  });
+});
+
+test("another driver's security parameter causes a warning", async () => {
+  const url = `${server.url}?sslfactory=org.postgresql.ssl.LibPQFactory&sslcompression=0&connection_limit=1`;
   const coordination = await connectPostgres({ url, runtime, log });
   onTestFinished(() => coordination.close());
-  expect(coordination.warnings).toEqual([expect.stringContaining("unknown parameter sslMode")]);
+  expect(coordination.warnings).toEqual([expect.stringContaining("unknown parameter sslfactory")]);
 });
 
 test("channel binding, which an Ed25519 certificate can't provide, is tried by default only with require_auth", async () => {

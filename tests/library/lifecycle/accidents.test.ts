@@ -11,7 +11,8 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { sharedCache } from "../../../src/index.ts";
 import { Program } from "../../support/processes/node-process.ts";
 import { startNatsStore, startPostgresStore } from "../../support/servers/test-store.ts";
 import { SharedProcess } from "../../support/shared-process.ts";
@@ -105,6 +106,14 @@ describe("the environment", () => {
     await start({ coordination, platform: "preview" }).fill(3);
     expect(await start({ coordination }, staging).count(3)).toBe(2);
     expect(await start({ coordination, platform: "preview" }, staging).count(3)).toBe(3);
+  });
+
+  test("a misspelled RINGCACHE_PLATFORM is refused, unless platform is given", () => {
+    vi.stubEnv("RINGCACHE_PLATFROM", "staging");
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const coordination = join(home, "store");
+    expect(() => sharedCache({ coordination })).toThrow("did you mean RINGCACHE_PLATFORM?");
+    return sharedCache({ coordination, platform: "staging" }).close();
   });
 });
 
