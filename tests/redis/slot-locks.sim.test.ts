@@ -46,10 +46,13 @@ const hold = (node: ClusterNode, ...keys: string[]): Promise<HeldLocks> =>
   soon(holdLocks(node.cache!, ...keys));
 const read = (held: HeldLocks, key: string) => soon(held.execute(ofKey(Code.get, Buffer.from(key))));
 
-/** Sends the commands on a new connection, and resolves with the text of the last reply. */
-function send({ id }: ClusterNode, ...commands: string[]): Promise<string | undefined> {
+/** Resolves with the text of the last reply. */
+const send = (node: ClusterNode, ...commands: string[]) => sendEach(node, ...commands).at(-1)!;
+
+/** Sends the commands on a new connection. */
+function sendEach({ id }: ClusterNode, ...commands: string[]): Promise<string | undefined>[] {
   const client = new RedisClient(cluster.clientNetwork.transportOf(sim.node("client")), id, redisPort);
-  const replies = commands.map(
+  return commands.map(
     (command) =>
       new Promise<string | undefined>((resolve) =>
         client.send(
@@ -58,7 +61,6 @@ function send({ id }: ClusterNode, ...commands: string[]): Promise<string | unde
         ),
       ),
   );
-  return replies.at(-1)!;
 }
 
 test("a locked key doesn't expire", async () => {
@@ -221,6 +223,28 @@ async function reserve(): Promise<void> {
   void send(n1, ...times(2, `INCR ${k2}`, `INCR ${k3}`));
   expect(await sim.runUntil(() => n2.cache!.transactions.isLocked(Buffer.from(k2)), soonMs)).toBe(true);
 }
+
+test("a value that came with a grant can't be changed by another connection of the same node", async () => {
+  await soon(send(n1, `SET ${k1} old`, `SET ${k2} old`));
+  n3.process.pause();
+  const reads = sendEach(
+    n1,
+    `GET ${k1}`,
+    `GET ${k2}`,
+    `GET ${k3}`,
+    `GET ${k2}`,
+    `GET ${k3}`,
+    `GET ${k1}`,
+    `GET ${k2}`,
+  );
+  await wait(20);
+  const written = send(n1, ...times(3, `SET ${k2} new`, `SET ${k1} new`));
+  await wait(20);
+  n3.process.resume();
+  const [first, second] = (await soon(Promise.all(reads))).slice(-2);
+  expect([first, second]).not.toEqual(["new", "old"]);
+  expect(await soon(written)).toBe("OK");
+});
 
 test.each<[string, number, () => void]>([
   ["has died", soonMs, () => cluster.kill(n1)],

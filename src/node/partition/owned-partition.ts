@@ -18,7 +18,7 @@ import { execute, fits, mayAdd, mayChange, partsOf } from "../../engine/operatio
 import { mayMatch } from "../../engine/operations/invalidate.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { Invalidation, Verdict } from "../../storage/invalidations.ts";
-import { type Key, keyOf } from "../../storage/span.ts";
+import { type Key, keyOf, type Span } from "../../storage/span.ts";
 import type { PartitionReaders } from "../near/partition-readers.ts";
 import { beginWait, type Listener } from "../protocol/answers.ts";
 import { lockOperationOf, optionsIn, TokenFlag } from "../protocol/lock-wire.ts";
@@ -299,8 +299,9 @@ export class OwnedPartition implements StreamOwner {
     if (locking !== undefined && partsOf(request).length === 1)
       return this.#changeLock(locking, request, to, number, wallMs);
     if (this.#followers.length > 0 && this.isCongested) return this.#refuse(to, number, "OVERLOADED");
-    const isPlainRead = request.code === Code.get && dedupRecord === undefined;
-    if (isPlainRead && this.#readPlain(request.keys[0]!, to, number, wallMs)) return true;
+    const isGet = request.code === Code.get && dedupRecord === undefined;
+    const value = isGet ? this.readPlain(request.keys[0]!, wallMs) : undefined;
+    if (value !== undefined) return answerNow(to, number, value);
     if (dedupRecord !== undefined) {
       const before = data.dedupRecords.find(dedupRecord.origin, dedupRecord.sequence);
       if (before === "over") return this.#refuse(to, number, "DEADLINE_EXCEEDED");
@@ -325,14 +326,12 @@ export class OwnedPartition implements StreamOwner {
     return this.streams.every(({ link }) => link.unconfirmedBytes < deferredBytesMax);
   }
 
-  /** The fast path for a GET that changes nothing and waits for nothing. Returns false if the read doesn't qualify. */
-  #readPlain(key: Key, to: Listener, number: number, wallMs: number): boolean {
-    if (!this.#isKeyCommitted(key) || this.readers?.isClean(key) === false) return false;
+  /** The fast path for a GET that changes nothing and waits for nothing. Undefined if the read doesn't qualify. */
+  readPlain(key: Key, wallMs: number): Span | null | undefined {
+    if (!this.#isKeyCommitted(key) || this.readers?.isClean(key) === false) return undefined;
     const value = this.#space.readPlain(key, wallMs + this.data.clockOffsetMs);
-    if (value === undefined) return false;
-    this.#sample(key);
-    to.done(number, value);
-    return true;
+    if (value !== undefined) this.#sample(key);
+    return value;
   }
 
   #sample(key: Key | undefined): void {

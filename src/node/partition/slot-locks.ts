@@ -55,7 +55,8 @@ interface Reserved {
   hasWrites: boolean;
 }
 
-const several = "";
+/** As an origin, it shares a slot with no writer. */
+export const several = "";
 
 export interface SlotLocksOptions {
   /** The ownership epoch. */

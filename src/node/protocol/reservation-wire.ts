@@ -4,7 +4,8 @@
  *     request  records
  *     record   u32 ID, u16 count, entries; without entries, it releases the reservation
  *     entry    u16 slot and {@link Has}; with `key`: u16 length, key
- *     reply    per record: u16 number of entries granted, counted from the first
+ *     reply    per record: u16 number of entries granted, counted from the first; u16 number of values; values
+ *     value    of the next entry's key, as `putResult` writes it
  */
 import { putUint16, putUint32, uint16At, uint32At } from "../../base/big-endian.ts";
 import { slotCount } from "../../ring/partition-map/slots.ts";
@@ -16,8 +17,8 @@ const Has = { write: 0x8000, key: 0x4000 } as const;
 export interface Entry {
   readonly slot: number;
   readonly isWrite: boolean;
-  /** A key whose value counts towards the reservation's size limit. */
-  readonly sizedKey: Key | undefined;
+  /** The key of a GET. Its value counts towards the reservation's size limit, and may come with the grant. */
+  readonly getKey: Key | undefined;
 }
 
 export interface ReservationRecord {
@@ -27,7 +28,7 @@ export interface ReservationRecord {
 
 export function recordSizeBytes({ entries }: ReservationRecord): number {
   let sizeBytes = recordHeaderBytes;
-  for (const { sizedKey } of entries) sizeBytes += sizedKey === undefined ? 2 : 4 + sizedKey.length;
+  for (const { getKey } of entries) sizeBytes += getKey === undefined ? 2 : 4 + getKey.length;
   return sizeBytes;
 }
 
@@ -37,7 +38,7 @@ export function encodeRecords(records: readonly ReservationRecord[], sizeBytes: 
   let at = 0;
   for (const { id, entries } of records) {
     at = putUint16(bytes, putUint32(bytes, at, id), entries.length);
-    for (const { slot, isWrite, sizedKey: key } of entries) {
+    for (const { slot, isWrite, getKey: key } of entries) {
       at = putUint16(bytes, at, slot | (isWrite ? Has.write : 0) | (key === undefined ? 0 : Has.key));
       if (key === undefined) continue;
       copyBytes(key.bytes, key.from, key.to, bytes, putUint16(bytes, at, key.length));
@@ -57,8 +58,8 @@ export function decodeRecords(bytes: Buffer): ReservationRecord[] {
     for (let i = 0; i < entries.length; i++) {
       const word = uint16At(bytes, at);
       const keyEnd = (word & Has.key) === 0 ? 0 : at + 4 + uint16At(bytes, at + 2);
-      const sizedKey = keyEnd === 0 ? undefined : new Key().of(bytes, at + 4, keyEnd);
-      entries[i] = { slot: word % slotCount, isWrite: (word & Has.write) !== 0, sizedKey };
+      const getKey = keyEnd === 0 ? undefined : new Key().of(bytes, at + 4, keyEnd);
+      entries[i] = { slot: word % slotCount, isWrite: (word & Has.write) !== 0, getKey };
       at = keyEnd || at + 2;
     }
   }

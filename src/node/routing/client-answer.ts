@@ -72,10 +72,10 @@ export class ClientAnswer implements Listener {
   }
 
   /** The operation won't end in this tick. A routed one keeps its first deadline. */
-  defer(path: Path): void {
+  defer(path: Path, fromMs?: number): void {
     if (this.#path === Path.routed) return;
     this.#path = path;
-    this.#fromMs = this.#context.runtime.monotonicMs();
+    this.#fromMs = fromMs ?? this.#context.runtime.monotonicMs();
     this.deadlineAtMs = this.#fromMs + this.deadlineMs;
   }
 

@@ -11,14 +11,13 @@ import { type Result, resultSizeBytes } from "../../engine/keyspace/result.ts";
 import { mayChange } from "../../engine/operations/execute.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Key } from "../../storage/span.ts";
-import type { Via } from "../../telemetry/metrics/operations.ts";
+import { Path, type Via } from "../../telemetry/metrics/operations.ts";
 import type { Listener } from "../protocol/answers.ts";
 import { allSlots, slotsOf } from "../protocol/lock-wire.ts";
-import type { Entry } from "../protocol/reservation-wire.ts";
 import { ClientAnswer } from "../routing/client-answer.ts";
 import { type Caller, unordered } from "../routing/key-order.ts";
 import type { Router } from "../routing/router.ts";
-import { Reservation, type Reservations } from "./reservation.ts";
+import { Reservation, type Reservations, type Wanted } from "./reservation.ts";
 import { sizedBytesMax, valueBytesOf } from "./reservation-grantor.ts";
 
 /** Bounds on the requests of one reservation. It shrinks after a conflict, because slots behind one are held in vain. */
@@ -42,13 +41,14 @@ export interface PipelineOptions {
 }
 
 /** One request of a command. */
-class Step implements Entry, Listener {
+class Step implements Wanted, Listener {
   readonly request: Request;
   /** `allSlots` unless its keys are in exactly one slot. */
   readonly slot: number;
   readonly partition: number;
   readonly isWrite: boolean;
-  sizedKey: Key | undefined;
+  readonly getKey: Key | undefined;
+  value: Result | undefined;
   /** The pipeline waits for its result. */
   isAwaited = false;
   readonly #pipeline: Pipeline;
@@ -62,6 +62,7 @@ class Step implements Entry, Listener {
     this.partition =
       this.slot === allSlots ? router.partitionOf(request) : partitionOf(this.slot, partitions);
     this.isWrite = mayChange(request);
+    this.getKey = request.code === Code.get ? request.keys[0] : undefined;
     this.#pipeline = pipeline;
     this.#listener = listener;
     this.#number = number;
@@ -103,6 +104,9 @@ export class Pipeline {
   /** The owners at which they have timed out. */
   #lateOwners: (string | undefined)[] = [];
   #reservation: Reservation | undefined;
+  /** When it was requested and granted, on the monotonic clock. */
+  #reservedAtMs = 0;
+  #grantedAtMs = 0;
   #width = widthMax;
   #resultBytes = 0;
   #sliceEndMs = 0;
@@ -133,7 +137,6 @@ export class Pipeline {
    */
   executeTogether(requests: readonly Request[], listener: Listener, task: Task): void {
     const steps = requests.map((request, i) => new Step(this, this.#router, request, listener, i));
-    for (const step of steps) if (step.request.code === Code.get) step.sizedKey = step.request.keys[0];
     this.#add(steps, task);
   }
 
@@ -227,13 +230,16 @@ export class Pipeline {
     for (let position = 0; position < count; position++) {
       for (const step of this.#queue[this.#head + position]!.steps) {
         const lane = router.laneFor(step.partition);
+        step.value = undefined;
         if (lane !== undefined) reservation.add(lane, step, position);
       }
     }
     this.#reservation = reservation;
     this.#awaited++;
     const { map } = router.ring;
+    this.#reservedAtMs = router.runtime.monotonicMs();
     reservation.acquire(count, (granted) => {
+      this.#grantedAtMs = router.runtime.monotonicMs();
       try {
         // Under another map, a step may have an owner that wasn't asked.
         this.#startReserved(router.ring.map === map ? granted : 0, count);
@@ -286,7 +292,8 @@ export class Pipeline {
       }
       this.#head++;
       for (const step of command.steps) {
-        if (this.#isRemote(step)) this.#route(step, undefined);
+        if (step.value !== undefined) this.#answerGranted(step, step.value);
+        else if (this.#isRemote(step)) this.#route(step, undefined);
         else this.#executeHere(step);
       }
     }
@@ -299,7 +306,8 @@ export class Pipeline {
     for (const step of steps) {
       if (this.#isRemote(step)) continue;
       if (!router.mayExecute(step.request, step.partition)) return false;
-      if (step.sizedKey !== undefined) sizeBytes += valueBytesOf(router, step.partition, step.sizedKey);
+      if (step.getKey !== undefined && steps.length > 1)
+        sizeBytes += valueBytesOf(router, step.partition, step.getKey);
     }
     return sizeBytes <= sizedBytesMax;
   }
@@ -312,6 +320,12 @@ export class Pipeline {
     if (isTimed) this.#sliceEndMs ||= router.runtime.monotonicMs() + sliceMs;
     router.execute(request, partition, this.#answerOf(step), 0, unordered);
     if (isTimed && router.runtime.monotonicMs() >= this.#sliceEndMs) this.#pause();
+  }
+
+  #answerGranted(step: Step, value: Result): void {
+    const answer = this.#answerOf(step);
+    answer.defer(Path.routed, this.#reservedAtMs);
+    answer.done(0, value, this.#ownerOf(step), this.#grantedAtMs);
   }
 
   #route(step: Step, caller: Caller | undefined): void {

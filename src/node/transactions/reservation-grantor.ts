@@ -1,17 +1,26 @@
 /** The owner's side of reservations: see `docs/contributing/internals/transactions.md`. */
 import { putUint16 } from "../../base/big-endian.ts";
 import type { Timer } from "../../base/runtime.ts";
+import { putResult } from "../../engine/keyspace/result.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
 import { partitionOf } from "../../ring/partition-map/slots.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { Key } from "../../storage/span.ts";
-import type { SlotLocks } from "../partition/slot-locks.ts";
+import { WarmUp } from "../../storage/warm-up.ts";
+import { Kind } from "../../telemetry/metrics/operations.ts";
+import { type SlotLocks, several } from "../partition/slot-locks.ts";
 import { departedLeaseMs } from "../protocol/lock-wire.ts";
-import { decodeRecords, type Entry } from "../protocol/reservation-wire.ts";
+import { decodeRecords, type Entry, type ReservationRecord } from "../protocol/reservation-wire.ts";
 import type { Router } from "../routing/router.ts";
 
-/** The limit on the values of a reservation's sized keys. A frame with more results would be split. */
+/** The limit on the values of a reservation's GETs. A frame with more results would be split. */
 export const sizedBytesMax: number = 1024 * 1024;
+
+/** The link copies it. Values that don't fit are read by their own requests. */
+const reply = Buffer.allocUnsafeSlow(128 * 1024);
+
+const warmKeysMax = 2_048;
+const warmUp = new WarmUp(warmKeysMax);
 
 interface Granted {
   readonly origin: string;
@@ -25,7 +34,7 @@ interface Granted {
 /** The size of the key's value in a partition that this node serves. One that has expired counts too. */
 export function valueBytesOf({ partitions }: Router, partition: number, key: Key): number {
   const { store } = partitions.get(partition).data;
-  const ref = store.access.refOf(store.hash(key), key);
+  const ref = store.access.locate(store.hash(key), key);
   return ref === 0 ? 0 : store.access.valueBytes(ref);
 }
 
@@ -34,6 +43,8 @@ export class ReservationGrantor {
   /** By origin and ID, oldest first. */
   readonly #granted = new Map<string, Granted>();
   #timer: Timer | undefined;
+  /** The end of the reply that is being written. */
+  #at = 0;
 
   constructor(router: Router) {
     this.#router = router;
@@ -45,35 +56,66 @@ export class ReservationGrantor {
   }
 
   #serve(request: IncomingRequest): void {
-    const origin = request.from.incarnation;
     const records = decodeRecords(request.payload);
-    const counts = Buffer.allocUnsafe(2 * records.length);
-    for (const [i, { id, entries }] of records.entries()) {
-      const name = `${origin}/${id}`;
+    this.#warmUp(records);
+    const valuesEnd = reply.length - 4 * records.length;
+    this.#at = 0;
+    for (const { id, entries } of records) {
+      const name = `${request.from.incarnation}/${id}`;
       if (entries.length === 0) this.#release(name);
-      putUint16(counts, 2 * i, entries.length === 0 ? 0 : this.#grant(name, origin, entries));
+      this.#grant(name, request.from.incarnation, entries, valuesEnd);
     }
-    request.reply(counts);
+    request.reply(reply.subarray(0, this.#at));
   }
 
-  #grant(name: string, origin: string, entries: readonly Entry[]): number {
-    const { ring, partitions, runtime } = this.#router;
-    const isLeased = ring.leaseLeftMs > 0;
-    const locks: SlotLocks[] = [];
-    let sizeBytes = 0;
-    for (const { slot, isWrite, sizedKey } of entries) {
-      const partition = partitionOf(slot, ring.config.partitions);
-      const found = ring.serves(partition, isLeased) ? partitions.get(partition).locks : undefined;
-      if (found?.mayReserve(slot, isWrite, origin) !== true) break;
-      if (sizedKey !== undefined) sizeBytes += valueBytesOf(this.#router, partition, sizedKey);
-      if (sizeBytes > sizedBytesMax) break;
-      found.reserve(slot, isWrite, origin);
-      locks.push(found);
+  #warmUp(records: readonly ReservationRecord[]): void {
+    const { ring, partitions } = this.#router;
+    let count = 0;
+    for (const { entries } of records) {
+      for (const { slot, getKey } of entries) {
+        const store = getKey && partitions.find(partitionOf(slot, ring.config.partitions))?.data.store;
+        if (store !== undefined && count++ < warmKeysMax) warmUp.add(store.access, store.hash(getKey!));
+      }
     }
-    if (locks.length === 0) return 0;
+    warmUp.run();
+  }
+
+  /** Appends the answer to the reply. No value ends after `valuesEnd`. */
+  #grant(name: string, origin: string, entries: readonly Entry[], valuesEnd: number): void {
+    const { ring, partitions, runtime, counters } = this.#router;
+    const isLeased = ring.leaseLeftMs > 0;
+    const isReadOnly = !entries.some(({ isWrite }) => isWrite);
+    const wallMs = runtime.wallMs();
+    const locks: SlotLocks[] = [];
+    const from = this.#at;
+    let [sizeBytes, values] = [0, 0];
+    this.#at += 4;
+    for (const { slot, isWrite, getKey } of entries) {
+      const partition = partitionOf(slot, ring.config.partitions);
+      const owned = ring.serves(partition, isLeased) ? partitions.get(partition) : undefined;
+      if (owned?.locks.mayReserve(slot, isWrite, origin) !== true) break;
+      const valueBytes = getKey === undefined ? 0 : valueBytesOf(this.#router, partition, getKey);
+      sizeBytes += valueBytes;
+      if (sizeBytes > sizedBytesMax) break;
+      const mayRead =
+        isReadOnly &&
+        values === locks.length &&
+        this.#at + 5 + valueBytes <= valuesEnd &&
+        owned.locks.mayReserve(slot, false, several);
+      const value = mayRead && getKey !== undefined ? owned.readPlain(getKey, wallMs) : undefined;
+      if (value !== undefined) {
+        this.#at = putResult(reply, this.#at, value);
+        values++;
+        counters?.executedForPeer(Kind.get);
+      }
+      // Not even the origin's other connections may change a value that has been read.
+      owned.locks.reserve(slot, isWrite, value === undefined ? origin : several);
+      locks.push(owned.locks);
+    }
+    putUint16(reply, putUint16(reply, from, locks.length), values);
+    if (locks.length === 0) return;
     this.#granted.set(name, { origin, atMs: runtime.monotonicMs(), entries, locks });
     this.#timer ??= runtime.after(departedLeaseMs / 2, this.#expire);
-    return locks.length;
   }
 
   #release(name: string): void {

@@ -1,5 +1,6 @@
 /** Reserves slots at other nodes: see `docs/contributing/internals/transactions.md`. */
 import { uint16At } from "../../base/big-endian.ts";
+import { type Result, ResultReader } from "../../engine/keyspace/result.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import {
@@ -17,7 +18,13 @@ const retryMs = 50;
 /** A message of this size is sent at once. */
 const messageBytes = 64 * 1024;
 
+export interface Wanted extends Entry {
+  /** The value of `getKey`, if the owner has sent it with the latest grant. */
+  value: Result | undefined;
+}
+
 interface Sent extends ReservationRecord {
+  readonly entries: readonly Wanted[];
   /** Called with the number of entries granted. Undefined for a release. */
   answered: ((count: number) => void) | undefined;
   /** When a release first failed, on the monotonic clock. */
@@ -27,7 +34,7 @@ interface Sent extends ReservationRecord {
 /** What one owner is asked for. */
 interface Share extends Sent {
   readonly outbox: ReservationOutbox;
-  readonly entries: Entry[];
+  readonly entries: Wanted[];
   /** By entry, the position of its command. */
   readonly positions: number[];
 }
@@ -69,17 +76,23 @@ class ReservationOutbox {
     this.#sizeBytes = 0;
     const isAwaited = Number(records.some(({ answered }) => answered !== undefined));
     this.#unanswered += isAwaited;
-    const ended = (counts?: Buffer): void => {
+    const reply = (bytes: Buffer): void => {
       this.#unanswered -= isAwaited;
-      for (const [i, { answered }] of records.entries())
-        answered?.(counts === undefined ? 0 : uint16At(counts, 2 * i));
+      const values = new ResultReader(bytes);
+      for (const { entries, answered } of records) {
+        const [granted, count] = [uint16At(bytes, values.at), uint16At(bytes, values.at + 2)];
+        values.at += 4;
+        for (let i = 0; i < count; i++) entries[i]!.value = values.next();
+        answered?.(granted);
+      }
       this.#sendSoon();
     };
     const handler = {
-      reply: ended,
+      // The values may have to wait for other owners.
+      reply: (bytes: Buffer) => reply(Buffer.from(bytes)),
       failed: () => {
         this.#repeat(records.filter(({ answered }) => answered === undefined));
-        ended();
+        reply(Buffer.alloc(4 * records.length));
       },
     };
     this.#router.ring.relay.call(this.#owner, PeerKind.reservation, payload, timeoutMs, handler, true);
@@ -129,7 +142,7 @@ export class Reservation {
   }
 
   /** `lane` leads to the slot's owner. Positions must not decrease. */
-  add(lane: Lane, entry: Entry, position: number): void {
+  add(lane: Lane, entry: Wanted, position: number): void {
     let share = this.#shares.get(lane);
     if (share === undefined) {
       const all = this.#all;
