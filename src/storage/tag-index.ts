@@ -9,7 +9,7 @@ import { Flag, tagCountOffsetOf, tagsAt } from "./extension.ts";
 import { type HashSeed, hashOf } from "./hash.ts";
 import { KeyIndex } from "./key-index.ts";
 import type { StoreMemory } from "./memory.ts";
-import { flagsAt } from "./record.ts";
+import { flagsAt, headerBytesOf, keyLengthAt, Mark } from "./record.ts";
 import type { Segments } from "./segments.ts";
 import type { Span } from "./span.ts";
 
@@ -87,10 +87,13 @@ export class TagIndex {
     this.#unlisted.clear();
   }
 
+  /** May be undefined if it has no tags, which saves a view for most of the library's values. */
   #extensionOf(ref: number): Buffer | undefined {
-    const segments = this.#segments;
-    const length = flagsAt(segments.bytesOf(ref), segments.placeOf(ref)) & Flag.length;
-    return length === 0 ? undefined : segments.valueOf(ref, length);
+    const [bytes, at] = [this.#segments.bytesOf(ref), this.#segments.placeOf(ref)];
+    const length = flagsAt(bytes, at) & Flag.length;
+    const first = bytes[at + headerBytesOf(bytes[at]!) + keyLengthAt(bytes, at)]!;
+    if (length === 0 || ((bytes[at]! & Mark.own) === 0 && tagCountOffsetOf(first) === 0)) return undefined;
+    return this.#segments.valueOf(ref, length);
   }
 
   #add(tagHash: number, value: number): void {

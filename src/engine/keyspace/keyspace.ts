@@ -3,6 +3,7 @@
  * store immediately and recorded as effects for the partition's followers (replicas, the disk and watchers).
  */
 
+import { putUint32 } from "../../base/big-endian.ts";
 import { countsPerEpoch } from "../../ring/partition-map/tokens.ts";
 import { clearedPrefixOf } from "../../storage/cached-clear.ts";
 import { isBackedKey } from "../../storage/databases.ts";
@@ -18,7 +19,7 @@ import {
 } from "../../storage/extension.ts";
 import { encodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
-import { Key, keyOf, Span, spanOf } from "../../storage/span.ts";
+import { allocate, copyBytes, Key, keyOf, Span, spanOf } from "../../storage/span.ts";
 import { AbsentKeys } from "./absent-keys.ts";
 import {
   alreadyChanged,
@@ -541,12 +542,13 @@ export class Keyspace {
     if (!this.loads.isEmpty) this.loads.keyWritten(nameOf(key));
     this.addedBytes += key.length;
     if (!this.#isFollowed) return;
-    const entry = this.peek(key)!;
-    const { flags, raw } = entry;
+    const { access } = this.store;
+    const ref = access.refOf(this.hash(key), key);
+    const [flags, raw] = [access.flagsOf(ref), access.valueInto(new Span(), ref)];
     const kind = flags === 0 ? EffectKind.set : EffectKind.setFlagged;
-    const value = Buffer.allocUnsafe((flags === 0 ? 0 : flagsBytes) + raw.length);
-    if (flags !== 0) value.writeUInt32BE(flags >>> 0);
-    value.set(raw, value.length - raw.length);
-    this.#recordEffect({ kind, key, value: spanOf(value), expiresAtMs: entry.endsAtMs, by: this.by });
+    const value = allocate(new Span(), (flags === 0 ? 0 : flagsBytes) + raw.length);
+    if (flags !== 0) putUint32(value.bytes, value.from, flags);
+    copyBytes(raw.bytes, raw.from, raw.to, value.bytes, value.to - raw.length);
+    this.#recordEffect({ kind, key, value, expiresAtMs: access.expiresAtMs(ref), by: this.by });
   }
 }

@@ -1,4 +1,5 @@
 /** Applies writes to a replica, whether they come from its owner or from the journal. */
+import { uint32At } from "../../base/big-endian.ts";
 import { invariant } from "../../base/invariant.ts";
 import { decodeEffects, type Effect, EffectKind, patchOf } from "../../engine/keyspace/effects.ts";
 import { flagsBytes } from "../../engine/keyspace/entry.ts";
@@ -84,7 +85,7 @@ function applyEffect(
       break;
     case EffectKind.setFlagged: {
       const stored = new Span().of(value.bytes, value.from + flagsBytes, value.to);
-      access.set(store.hash(key), key, stored, expiresAtMs, lsn, value.buffer.readUInt32BE(0));
+      access.set(store.hash(key), key, stored, expiresAtMs, lsn, uint32At(value.bytes, value.from));
       break;
     }
     case EffectKind.invalidate:

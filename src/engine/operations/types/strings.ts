@@ -167,8 +167,8 @@ export const add: Execute = (space, { keys, values, numbers }) => {
 
 /** Builds the arguments of {@link add}. An increment of more than 15 digits is passed as an i64 value. */
 export function deltaOf(delta: bigint): ArgumentsOf<typeof Code.add> {
-  const isSmall = delta > -(10n ** 15n) && delta < 10n ** 15n;
-  return isSmall ? { delta: Number(delta) } : { delta: 0, largeDelta: integerBytes(delta) };
+  const number = Number(delta);
+  return Math.abs(number) < 1e15 ? { delta: number } : { delta: 0, largeDelta: integerBytes(delta) };
 }
 
 export function integerBytes(value: bigint): Buffer {
