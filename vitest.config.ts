@@ -21,6 +21,7 @@ const withOptionalPrograms = [
 const exclusive = [
   "tests/cluster/limits/overload.test.ts",
   "tests/library/lifecycle/deployments.test.ts",
+  "tests/library/lifecycle/early-reload.test.ts",
   "tests/http/dashboard/many-nodes.test.ts",
 ];
 /** Unit tests that take over three seconds of CPU time or wait for long, and are left to the full tier. */

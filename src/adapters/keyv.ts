@@ -12,6 +12,7 @@ import { requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
 import { settledBatch } from "../library/encoding/results.ts";
 import { type Serializer, structuredSerializer } from "../library/encoding/serializers.ts";
+import { adapterOptions } from "../library/namespaces.ts";
 import { exactly } from "../library/options/entry-options.ts";
 import { KeyRange } from "./shared/key-range.ts";
 
@@ -82,7 +83,11 @@ export class KeyvRingcache {
   /** The application must close the cache, which several stores may share. */
   constructor(cache: Cache<never> | Cache, options: KeyvRingcacheOptions = {}) {
     requireOptions(options, ["namespaceSeparator"], "KeyvRingcache", '{ namespaceSeparator: ":" }');
-    this.#cache = (cache as Cache).namespace<Stored>("keyv", { serializer, failFast: true });
+    this.#cache = (cache as Cache).namespace<Stored>("keyv", {
+      serializer,
+      failFast: true,
+      ...adapterOptions({ isLoaded: true }),
+    });
     this.#namespaces = namespacesByCache.get(cache) ?? new Set();
     namespacesByCache.set(cache, this.#namespaces);
     this.#separator = options.namespaceSeparator ?? "::";

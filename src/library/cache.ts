@@ -297,8 +297,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Removes the cached values of the cache or namespace, with the same guarantees as `invalidateTag`. It keeps sessions,
-   * locks, rate-limit counters and Redis clients' keys, unless you pass `all`. Throws OPTION_INVALID if the namespace's
-   * full name exceeds 254 bytes.
+   * locks and rate-limit counters, unless you pass `all`. The cache also keeps Redis clients' keys, but a namespace
+   * removes those with its prefix. Throws OPTION_INVALID if the namespace's full name exceeds 254 bytes.
    *
    * @example
    * await cache.set("a", 1);

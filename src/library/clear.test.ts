@@ -84,6 +84,15 @@ describe.each(entryPoints)("$name", ({ cluster }) => {
     ]);
   });
 
+  test("a node without `noEvict` spares the keys that the other members protect", async () => {
+    const script = await open({ partitions: 4 });
+    const flags = Array.from({ length: 40 }, (_, i) => `${i}.flag`);
+    await cache.setMany(flags.map((key) => [key, 1]));
+    await script.clear();
+    expect((await cache.getMany(flags)).size).toBe(flags.length);
+    await script.close();
+  });
+
   test("clearing cached values empties near caches", async () => {
     await cache.set("page", 1);
     await expect.poll(() => other.get("page").then(() => other.peek("page"))).toBe(1);

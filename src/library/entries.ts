@@ -8,7 +8,7 @@ import { isFailure, type Result, wrongTypeError } from "../engine/keyspace/resul
 import { copyOfFound, type Found, foundOf, type Put, storedOf } from "../engine/operations/types/entries.ts";
 import { Flag } from "../storage/extension.ts";
 import type { Span } from "../storage/span.ts";
-import { structuredSerializer } from "./encoding/serializers.ts";
+import { jsonSerializer, structuredSerializer } from "./encoding/serializers.ts";
 import { versionOf, versionText } from "./encoding/versions.ts";
 import { type CallOptions, checkCall } from "./options/calls.ts";
 import type { Condition, SetOptions } from "./options/entry-options.ts";
@@ -109,10 +109,19 @@ export async function compareAndSet<V>(
   };
   const stored = (result: Result): boolean => storedOf(result).stored;
   if (await scope.store(scope.key(key), encoded, put, stored, options)) return true;
-  if (scope.codec.serializer !== structuredSerializer || !Number.isSafeInteger(expected)) return false;
+  const other = before && otherFormOf(scope, expected as V, before);
+  if (other === undefined || other.equals(before!)) return false;
+  return await scope.store(scope.key(key), encoded, { ...put, if: { value: other } }, stored, options);
+}
+
+/** Another way in which the value may be stored. */
+function otherFormOf<V>({ codec, host }: Scope<V>, value: V, usual: Buffer): Buffer | undefined {
   // `increment` stores decimal digits, whatever the serializer.
-  const asCounter = { ...put, if: { value: Buffer.from(`${expected}`) } };
-  return await scope.store(scope.key(key), encoded, asCounter, stored, options);
+  if (codec.serializer === structuredSerializer)
+    return Number.isSafeInteger(value) ? Buffer.from(`${value}`) : undefined;
+  // A list of bytes takes up to three times the space of their base64.
+  if (codec.serializer !== jsonSerializer || usual.length > valueSizeBytesMax / 8) return undefined;
+  return codec.encode(value, !host.isBelowLevel10).bytes;
 }
 
 /** See `Cache.pull`. */

@@ -1,5 +1,6 @@
 /** Distributed locks with a TTL and a fencing token, by which the protected resource can reject a former holder. */
 
+import type { RingcacheError } from "../base/errors.ts";
 import { sleep } from "../base/runtime.ts";
 import { requireOptions } from "../config/options.ts";
 import { fromNow } from "../engine/keyspace/expiry.ts";
@@ -60,7 +61,12 @@ export async function lock(
       putOf(key, holder, lockPutOf(ttlMs, "absent")),
       operation(Code.find, [key], { flags: FindFlag.withoutValue }),
     ]);
-    const taken = await scope.executeUnchecked(request, takenOf, options);
+    const taken = await scope.executeUnchecked(request, takenOf, options).catch((error: RingcacheError) => {
+      // After an abort or a timeout, the lock may have been taken for a caller that has no lease.
+      if (error.outcome === "unknown")
+        new Lease(scope, key, holder, { since: 0, lsn: 0 }, ttlMs).release().catch(() => {});
+      throw error;
+    });
     if (taken.stored) return new Lease(scope, key, holder, taken, ttlMs);
     const leftMs = untilMs - runtime.monotonicMs();
     if (leftMs <= 0) return undefined;

@@ -1,4 +1,6 @@
 /** A node that several caches of one process share. It starts on first use, and leaves when the process ends. */
+
+import cluster from "node:cluster";
 import { isDeepStrictEqual } from "node:util";
 import { isMainThread } from "node:worker_threads";
 import { RingcacheError } from "../base/errors.ts";
@@ -12,6 +14,7 @@ import { Embedded, loggerOf, storeOf } from "../ring/member-options.ts";
 import { findSpans, hasTracer } from "../telemetry/tracing.ts";
 import { Cache } from "./cache.ts";
 import { onFirstServer } from "./lifecycle/first-server.ts";
+import { isProcessStateful } from "./lifecycle/stateful-process.ts";
 import { TestFileActivity } from "./lifecycle/test-file-activity.ts";
 import { endWithTestFile, isInTestContext, testDefaults } from "./lifecycle/test-runners.ts";
 import { DirectNode } from "./node/direct-node.ts";
@@ -238,6 +241,9 @@ export class SharedNode {
           redis,
           isLogged,
           isWorker: !isMainThread,
+          // Waiting would take time from the last `onRelease`.
+          awaitsSuccessor:
+            cluster.isWorker && !needsThisThread && (isProcessStateful() || redis !== undefined),
         };
         return startThread(
           { ...setup, isTraced: hasTracer() },

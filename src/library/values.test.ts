@@ -5,6 +5,7 @@ import { entryPoints } from "../../tests/support/entry-points.ts";
 import type { Cache, ErrorHandler } from "../index.ts";
 import { createTestCache } from "../testing.ts";
 import { settledBatch } from "./encoding/results.ts";
+import { encodeWithByteLists } from "./encoding/serializers.ts";
 
 async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   const found: T[] = [];
@@ -62,6 +63,14 @@ describe.each(entryPoints)("$name", (entryPoint) => {
       await expect(cache.increment("n")).rejects.toThrow('the value of "n" isn\'t a whole number');
     },
   );
+
+  test("compareAndSet matches large bytes that were stored during an upgrade", async () => {
+    const [image, next] = [Buffer.alloc(2_000, 7), Buffer.alloc(2_000, 8)];
+    await member.namespace("images", { serializer: "bytes" }).set("logo", encodeWithByteLists(image));
+    const images = member.namespace("images");
+    expect(await images.compareAndSet("logo", next, image)).toBe(false);
+    expect(await images.compareAndSet("logo", await images.get("logo"), next)).toBe(true);
+  });
 
   test("iteration omits locks, cached misses and stale entries, but not entries named like locks", async () => {
     const cache = client.namespace("listed");

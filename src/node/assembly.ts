@@ -30,6 +30,7 @@ export async function assemble(options: CacheNodeOptions): Promise<NodeParts> {
       "cache",
     );
     ring = opened.ring;
+    if (config.noEvict === undefined) stores.adoptedPatterns = () => opened.ring.noEvictOfMembers();
     parts = createParts(options, { ring, stores, persistence });
     await opened.start(parts.host);
     if (options.scripts !== undefined) parts.host.serveScripts(options.scripts(ring));

@@ -31,6 +31,8 @@ import type { Succession } from "./succession/succession.ts";
 const announceMs = 3_000;
 /** For how long after its signal a node may wait for the other applications. Docker kills a container after 10 s. */
 const standbyMsMax = 8_000;
+/** See `RingOptions.awaitsSuccessor`. PM2 kills a worker after 1.6 s. */
+const successorWaitMs = 1_000;
 
 export interface DepartureOptions extends DepartureOutageOptions {
   readonly log: Log;
@@ -38,6 +40,7 @@ export interface DepartureOptions extends DepartureOutageOptions {
   readonly disk: RingDisk | undefined;
   readonly held: HeldPartitions;
   readonly succession: Succession;
+  readonly awaitsSuccessor: boolean | undefined;
   /** Finishes the calls and runs `onRelease` for the partitions that weren't handed over. Never rejects. */
   release(): Promise<void>;
 }
@@ -144,6 +147,8 @@ export class Departure {
   /** Drains and leaves the ring. Returns false if this node has already left or closed. */
   async leave(): Promise<boolean> {
     await this.drain();
+    if (this.#options.awaitsSuccessor === true && this.#alone?.isConfirmed === true)
+      await this.#waitFor(() => this.hasOthers(), successorWaitMs, "a successor").catch(() => undefined);
     // A drain that found no other node has handed nothing over. One may have joined since.
     if (this.state === "leaving" && this.#alone?.isConfirmed === true && this.hasOthers())
       await this.#handOver();

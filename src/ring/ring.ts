@@ -30,6 +30,7 @@ import {
 import { nextIncarnation } from "./membership/incarnation.ts";
 import type { Membership } from "./membership/membership.ts";
 import { requireSameKind } from "./membership/node-kind.ts";
+import { noEvictOf } from "./membership/shared-settings.ts";
 import type { StrandedNode } from "./membership/stranded.ts";
 import { Mesh } from "./mesh/mesh.ts";
 import { CallDrain } from "./ownership/call-drain.ts";
@@ -204,6 +205,7 @@ export class Ring extends RingEmitter {
       held,
       handBack: new HandBack({ log, mapStore, localData, peers }),
       release: () => this.#lastRelease.run(),
+      awaitsSuccessor: options.awaitsSuccessor,
     });
     this.#calls = new Calls(this, runtime, {
       admission: (partition, since) => this.#admission(partition, since),
@@ -592,6 +594,11 @@ export class Ring extends RingEmitter {
   /** Calls every member, this one included. Returns one result each, in map order. @public */
   broadcast(method: string, payload?: unknown, timeoutMs?: number): Promise<BroadcastResult[]> {
     return keptAlive(this.#runtime, this.#calls.broadcast(method, payload, timeoutMs));
+  }
+
+  /** The `--no-evict` patterns of all members. */
+  noEvictOfMembers(): string[] {
+    return noEvictOf(this.#membership.reports());
   }
 
   /** How many milliseconds the member's wall clock is ahead of this node's; undefined if not measured yet. */

@@ -3,8 +3,10 @@ import { promisify } from "node:util";
 import { Redlock } from "@sesamecare-oss/redlock";
 import { RedisStore } from "connect-redis";
 import { Redis } from "ioredis";
+import Keyv from "keyv";
 import { createClient } from "redis";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { KeyvRingcache } from "../../src/adapters/keyv.ts";
 import type { Cache } from "../../src/index.ts";
 import { createTestCache } from "../../src/testing.ts";
 import { entryPoints } from "../support/entry-points.ts";
@@ -68,6 +70,17 @@ describe("with Redis libraries", () => {
       1_000,
     ]);
   });
+});
+
+test("pages that are cached through Keyv don't displace state", async () => {
+  await using cache = await createTestCache();
+  await cache.setMany(ids.map((id) => [id, "cart"]));
+  const keyv = new Keyv({ store: new KeyvRingcache(cache) });
+  for (let page = 0; page < 4_000; page++) {
+    await keyv.set(`${page}`, "x".repeat(10_000));
+    for (const _ of [1, 2]) await keyv.get(`${page}`);
+  }
+  expect((await cache.getMany(ids)).size).toBe(ids.length);
 });
 
 test("with more state than memory, loaded values keep half of what is stored", async () => {

@@ -100,6 +100,15 @@ test("the last release reads typed values as JSON, and a mixed cluster clears th
   expect(await client.run('return (await cache.lock("job", { ttl: "1h" })) === undefined')).toBe(true);
 });
 
+test("the last release reads large bytes as a list", async () => {
+  const { old, member, oldClient, client } = await mixedCluster();
+  await client.run('await cache.set("image", Buffer.alloc(2_000, 7))');
+  expect(await oldClient.run('return cache.get("image")')).toEqual(Buffer.alloc(2_000, 7).toJSON());
+  const replace = 'return cache.compareAndSet("image", await cache.get("image"), Buffer.alloc(2_000, 8))';
+  expect(await member.run(replace)).toBe(true);
+  expect(await old.run('return cache.get("image")')).toEqual(Buffer.alloc(2_000, 8).toJSON());
+});
+
 test("contended updates in both releases all count, and each continues the other's backed cache", async () => {
   const { old, client, all } = await mixedCluster();
   const addTen = `

@@ -22,6 +22,11 @@ export const jsonSerializer: Serializer<unknown> = {
     bytes[0] === structuredMark ? decodeStructured(bytes) : parseTyped(bytes.toString("utf8")),
 };
 
+/** Like {@link jsonSerializer}, but without base64, which nodes below feature level 10 would take for the bytes. */
+export function encodeWithByteLists(value: unknown): Buffer {
+  return jsonBytesOf(value, (given) => stringifyTyped(given, true));
+}
+
 /** For frameworks whose stores are defined to apply `JSON.stringify`. */
 export const plainJsonSerializer: Serializer<unknown> = {
   encode: (value) => jsonBytesOf(value, JSON.stringify),

@@ -23,8 +23,8 @@ const views = [
 const hasOwn = Object.prototype.hasOwnProperty;
 
 /** Throws a TypeError for a value that would be lost, and whatever a getter or `toJSON` throws. */
-export function stringifyTyped(value: unknown): string {
-  const recorder = new TypeRecorder();
+export function stringifyTyped(value: unknown, listsAllBytes = false): string {
+  const recorder = new TypeRecorder(listsAllBytes ? Infinity : listedBytesMax);
   const json = value === undefined ? undefined : recorder.jsonOf(value, "", false);
   if (json === undefined) throw new TypeError("it is undefined");
   return JSON.stringify(json) + recorder.list.text;
@@ -41,6 +41,11 @@ class TypeRecorder {
   #position = 0;
   #depth = 0;
   #ancestors: Set<object> | undefined;
+  readonly #listedBytesMax: number;
+
+  constructor(listedBytesMax: number) {
+    this.#listedBytesMax = listedBytesMax;
+  }
 
   /**
    * Returns the JSON form, which shares the parts that need no change. Undefined means that a field is omitted. Within a
@@ -95,7 +100,7 @@ class TypeRecorder {
       const bytes = ArrayBuffer.isView(value)
         ? Buffer.from(value.buffer, value.byteOffset, value.byteLength)
         : Buffer.from(value as ArrayBuffer);
-      const data = bytes.length > listedBytesMax ? bytes.toString("base64") : bytes.toJSON().data;
+      const data = bytes.length > this.#listedBytesMax ? bytes.toString("base64") : bytes.toJSON().data;
       return this.#typed(ValueType.bytes, { type, data });
     }
     // Other built-in types have no fields, and an object with `then` is a promise or a query that wasn't awaited.

@@ -18,7 +18,7 @@ export interface FactoryContext<V> {
   readonly signal: AbortSignal;
   /** The previous value, if it is still stored. */
   readonly stale?: { readonly value: V; readonly ageMs: number };
-  /** Overrides the ttl of this value. With 0 or less it isn't stored, and with `Infinity` it never expires. */
+  /** Overrides the ttl of this value. With 0 or less it is neither stored nor shared, and with `Infinity` it never expires. */
   ttl(ttl: Duration): void;
   /** Adds tags to those in the options. */
   tags(...tags: string[]): void;
@@ -37,7 +37,8 @@ export class FactoryCall<V> implements FactoryContext<V> {
   readonly #tags = new Set<string>();
   readonly #staleTags: readonly Buffer[];
   #ttl: Duration | undefined;
-  #isExpired = false;
+  /** The factory set a TTL of 0 or less, so its value is neither stored nor shared, and the previous one is removed. */
+  isExpired = false;
   /** The factory called `skip`, so its value is neither stored nor shared. */
   isSkipped = false;
   basis: Basis = Basis.source;
@@ -64,7 +65,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
   // These are arrow functions, because factories destructure the context.
   readonly ttl = (ttl: Duration): void => {
     const isOver = typeof ttl === "number" && ttl <= 0;
-    this.#isExpired =
+    this.isExpired =
       isOver || (ttl !== Infinity && requireDuration(ttl, "ttl", { code: "TTL_INVALID" }) === 0);
     this.#ttl = ttl === Infinity ? 0 : ttl;
   };
@@ -91,8 +92,6 @@ export class FactoryCall<V> implements FactoryContext<V> {
   /** The options with which the value is stored. Throws OPTION_INVALID for too many tags, and TTL_INVALID. */
   putFor(entry: EntryOptions, negativeTtlMs: number, value: V | undefined, runtime: Runtime): Put {
     const tags = [...new Set([...(entry.tags ?? []), ...this.#tags])];
-    // Storing an entry that has expired removes the previous one.
-    if (value !== undefined && this.#isExpired) return { ...putFrom({ tags }, runtime), expiry: longAgoMs };
     if (value !== undefined) return putFrom({ ...entry, tags, ttl: this.#ttl ?? entry.ttl ?? 0 }, runtime);
     const expiry = negativeTtlMs === 0 ? longAgoMs : fromNow(negativeTtlMs);
     return { ...putFrom({ tags }, runtime), flags: Flag.nothing, expiry };

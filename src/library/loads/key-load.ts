@@ -32,6 +32,8 @@ export interface LoadStart {
   readonly first?: FirstRead | undefined;
   /** Makes the load bypass the cache as if it had failed with this error. The caller logs the error. */
   readonly bypassedBy?: RingcacheError;
+  /** The call's signal. The factory may use it too, so a failure after its abort isn't passed on to other callers. */
+  readonly signal?: AbortSignal | undefined;
   /** Called when this load starts waiting for another caller's factory. */
   onWait?(): void;
 }
@@ -248,6 +250,7 @@ export class KeyLoad<V> {
   #runSharedLoad(token: Token, found: Found | undefined): Promise<LoadResult<V>> {
     const loading = this.#loadAndStore(token, found);
     const shared = loading.then((done): LoadOutcome | Promise<LoadOutcome> => {
+      if (done.kind === "failed" && this.#start.signal?.aborted) return { kind: "again" };
       if (done.kind !== "value") return done;
       // Local waiters get the encoded value and decode it themselves, so that callers never share an object.
       return done.found === undefined
@@ -268,6 +271,10 @@ export class KeyLoad<V> {
       value = await this.#runFactory(call);
     } catch (thrown) {
       const error = thrown as RingcacheError;
+      if (this.#start.signal?.aborted) {
+        await this.#loads.abandon(this.#key, token, { outcome: "declined" }).catch(ignored);
+        return { kind: "failed", error };
+      }
       if (found !== undefined && !forceFresh) this.#reportError(error, "factory");
       this.#isConfirmed = await this.#loads
         .fail(this.#key, token, error, retryAfterMs, call.basis)
@@ -285,10 +292,10 @@ export class KeyLoad<V> {
         .catch(ignored);
       return undefined;
     });
-    if (value !== undefined) return { kind: "value", value, found: stored, ...limit() };
-    if (found !== undefined && !this.#isOldValueHandled)
+    if (found !== undefined && !this.#isOldValueHandled && (value === undefined || call.isExpired))
       await this.#loads.removeIfUnchanged(this.#key, found).catch(ignored);
-    return { kind: "nothing", ...limit() };
+    if (value === undefined) return { kind: "nothing", ...limit() };
+    return { kind: "value", value, found: stored, ...limit() };
   }
 
   /** Completes the load at the owner. Returns the encoded value if callers in this process may share it. */
@@ -302,7 +309,7 @@ export class KeyLoad<V> {
     const { basis } = call;
     const changesNothing =
       value === undefined && previous === undefined && negativeTtlMs === 0 && !forceFresh;
-    if (call.isSkipped || changesNothing) {
+    if (call.isSkipped || changesNothing || (call.isExpired && value !== undefined)) {
       const outcome = value === undefined ? "nothing" : "refused";
       this.#isConfirmed = await this.#loads.abandon(this.#key, token, { outcome, basis });
       return undefined;
@@ -357,13 +364,14 @@ export class KeyLoad<V> {
     const call = new FactoryCall<V>(this.#name, undefined);
     const loading = this.#loadUnshared(call);
     const shared = async (value: V | undefined): Promise<LoadOutcome> => {
-      if (call.isSkipped) return { kind: "unshared" };
+      if (call.isSkipped || call.isExpired) return { kind: "unshared" };
       if (value === undefined) return { kind: "nothing" };
       this.#reportUnstored(why);
       const { bytes, flags, plainBytes } = await this.#scope.codec.encodeForStorage(value, call.encoded);
       return { kind: "found", found: loadedEntryOf(bytes, flags, plainBytes, call.basis) };
     };
-    const failed = (error: RingcacheError): LoadOutcome => ({ kind: "failed", error });
+    const failed = (error: RingcacheError): LoadOutcome =>
+      this.#start.signal?.aborted ? { kind: "unshared" } : { kind: "failed", error };
     const outcome = loading.then(
       (value) => shared(value).catch((): LoadOutcome => ({ kind: "unshared" })),
       failed,
@@ -493,7 +501,13 @@ export async function load<V>(
   const { signal } = options;
   throwIfAborted(signal);
   const rules = loadRulesOf(options, scope.defaults);
-  const keyLoad = new KeyLoad(scope, key, scope.traced(factory), rules, start);
+  const keyLoad = new KeyLoad(
+    scope,
+    key,
+    scope.traced(factory),
+    rules,
+    signal ? { ...start, signal } : start,
+  );
   // Invalid options fail before the factory runs.
   scope.put(rules.entry, "getOrSet");
   return await (signal === undefined ? keyLoad.run() : unlessAborted(keyLoad.run(), signal, "none"));

@@ -86,7 +86,7 @@ class LoadBatcher<V> {
     const { signal } = wanted.at(-1)!.context;
     const enclosing = [...new Set(wanted.flatMap((one) => one.enclosing))];
     const loadBatch = async (): Promise<ReadonlyMap<string, V | undefined>> =>
-      factoryValuesOf(await this.#factory({ keys: [...contexts.keys()], signal, of }));
+      factoryValuesOf(await this.#factory({ keys: [...contexts.keys()], signal, of }), contexts);
     runWithinFactories(enclosing, loadBatch).then(
       (values) => {
         for (const { context, resolve } of wanted) resolve(values.get(context.key));
@@ -100,6 +100,7 @@ class LoadBatcher<V> {
 
 function factoryValuesOf<V>(
   pairs: Iterable<readonly [string, V | undefined]>,
+  asked: ReadonlyMap<string, unknown>,
 ): ReadonlyMap<string, V | undefined> {
   let values: ReadonlyMap<string, V | undefined>;
   try {
@@ -113,6 +114,14 @@ function factoryValuesOf<V>(
     throw new TypeError(
       `it must return pairs of keys and values with string keys, not the key ${described(key)}`,
     );
+  }
+  // A database finds a UUID or a case-insensitive name in any case, but returns its own spelling.
+  const others = new Set(
+    [...values.keys()].filter((key) => !asked.has(key)).map((key) => String(key).toLowerCase()),
+  );
+  for (const key of others.size > 0 ? asked.keys() : []) {
+    if (!values.has(key) && others.has(key.toLowerCase()))
+      throw new TypeError(`it must return the key ${described(key)} as it was given, in the same case`);
   }
   return values;
 }
@@ -143,7 +152,8 @@ export async function getOrSetMany<V>(
       try {
         const error = found.errors.get(key);
         if (error instanceof RingcacheError && error.code === "WRONG_TYPE") throw error;
-        const start = { askedAtMs, first: reads.get(key), onWait: () => batcher.markDecided(key) };
+        const onWait = (): void => batcher.markDecided(key);
+        const start = { askedAtMs, first: reads.get(key), signal: options.signal, onWait };
         return await new KeyLoad(scope, key, batcher.loadKey, rules, start).run();
       } finally {
         batcher.markDecided(key);

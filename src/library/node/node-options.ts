@@ -84,7 +84,7 @@ export interface NodeOptions<V = unknown> extends MemberOptions {
   readonly near?: false | NearOptions;
   /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Use the same on all nodes. Default: `"s3-fifo"`. */
   readonly eviction?: EvictionPolicy;
-  /** Glob patterns of keys that are never evicted, like `--no-evict` of a server. Must match on all members. */
+  /** Glob patterns of keys that are never evicted, like `--no-evict` of a server. Default: those of the running members. */
   readonly noEvict?: readonly string[];
   /**
    * When all holders of a partition vanish and none has `data`: restart it empty within about two minutes (the

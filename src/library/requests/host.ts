@@ -127,6 +127,11 @@ export class Host {
     return this.#hasLevel10;
   }
 
+  /** False before the join, when the level is unknown. */
+  get isBelowLevel10(): boolean {
+    return !this.hasLevel10 && this.handle.joining === undefined;
+  }
+
   get isCompressing(): boolean {
     return this.#compressing.size > 0;
   }

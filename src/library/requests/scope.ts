@@ -82,6 +82,7 @@ export class Scope<V> {
     this.host = host;
     this.prefix = prefix;
     this.codec = codec;
+    codec.cluster = host;
     this.defaults = defaults;
     this.policy = policy;
     this.#sender = policy.failFast === true ? sendFailingFast : send;

@@ -1,4 +1,6 @@
 /** A call does what it says, or fails. */
+import { AsyncResource } from "node:async_hooks";
+import { setTimeout as sleep } from "node:timers/promises";
 import { beforeAll, describe, expect, test } from "vitest";
 import { call } from "../../../tests/adapters/session-site.ts";
 import { entryPoints } from "../../../tests/support/entry-points.ts";
@@ -110,6 +112,76 @@ describe.each(entryPoints)("$name", ({ cluster }) => {
       expect([token, await other.entry("token")]).toEqual(["new", undefined]);
     },
   );
+
+  /** Starts a load whose factory ends with `finish` after a caller in each cache has joined it. */
+  async function loadWithWaiters(
+    key: string,
+    finish: (context: FactoryContext<unknown>) => unknown,
+    options = {},
+  ) {
+    let waiters: Promise<unknown>[] = [];
+    const start = () => {
+      waiters = [cache, other].map((one) => one.getOrSet(key, () => "own"));
+    };
+    const outside = AsyncResource.bind(start);
+    const first = await cache
+      .getOrSet(
+        key,
+        async (context) => {
+          outside();
+          await sleep(100);
+          return finish(context);
+        },
+        options,
+      )
+      .catch((error) => error.code);
+    return [first, ...(await Promise.all(waiters))];
+  }
+
+  test("a value with a ttl of 0 isn't shared with waiting callers", async () => {
+    expect(await loadWithWaiters("private", withTtl(0, "private"))).toEqual(["private", "own", "own"]);
+  });
+
+  test("a factory that fails after its call was aborted doesn't fail the waiting callers", async () => {
+    const controller = new AbortController();
+    const abort = () => {
+      controller.abort();
+      controller.signal.throwIfAborted();
+    };
+    expect(await loadWithWaiters("aborted", abort, { signal: controller.signal })).toEqual([
+      "ABORTED",
+      "own",
+      "own",
+    ]);
+  });
+
+  test("a lock whose call is aborted doesn't stay held", async () => {
+    for (let name = 0; name < 8; name++) {
+      const controller = new AbortController();
+      const locking = cache.lock(`job ${name}`, { ttl: "1h", signal: controller.signal });
+      controller.abort();
+      await locking.then(
+        (lease) => lease?.release(),
+        (error) => expect(error.code).toBe("ABORTED"),
+      );
+      await cache.has(`lock:job ${name}`).catch(() => {});
+      expect(await other.lock(`job ${name}`, { ttl: "1s", wait: "10s" })).toBeDefined();
+    }
+  });
+
+  test("getOrSetMany rejects a key that the factory returns in another case", async () => {
+    const error = await failureOf(cache.getOrSetMany(["A0EE"], () => new Map([["a0ee", 1]])));
+    expect(error.results.errors.get("A0EE").message).toContain("in the same case");
+    const found = await cache.getOrSetMany(
+      ["B0", "b0", "c0"],
+      () =>
+        new Map([
+          ["b0", 1],
+          ["unasked", 2],
+        ]),
+    );
+    expect([...found]).toEqual([["b0", 1]]);
+  });
 
   test("a factory's ttl of Infinity means no expiry", async () => {
     await cache.getOrSet("forever", withTtl(Infinity, 1), { ttl: "1h" });

@@ -128,7 +128,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       refuses: (partition) => ring.state === "left" || ring.holds(partition),
       since: (partition) => ring.map.assignments[partition]?.since ?? 0,
       self: () => ring.incarnation,
-      wallMs: () => runtime.wallMs(),
+      runtime,
       aheadMs: (incarnation) => ring.aheadMs(incarnation),
       completed: (sequence, answer) => this.emit("completed", sequence, answer),
       needs: (partition, since, session) => {

@@ -36,7 +36,9 @@ export class Stores {
   readonly undo = new UndoMemory();
   readonly #runtime: Runtime;
   readonly #partitions: number;
-  readonly #exemptKeys: ExemptKeys | undefined;
+  #exemptKeys: ExemptKeys | undefined;
+  /** Returns the patterns that replace `noEvict`. Called once, when the next store is created. */
+  adoptedPatterns: (() => readonly string[]) | undefined;
 
   constructor({ runtime, maxMemoryBytes, eviction, noEvict = [], partitions = 1, memory }: StoresOptions) {
     this.#partitions = partitions;
@@ -71,6 +73,8 @@ export class Stores {
 
   /** A replica uses its owner's seed, so that a scan cursor stays valid when the replica takes over. */
   create(seed: HashSeed = seedOf(this.#runtime.randomBytes(seedBytes))): PartitionStore {
+    if (this.adoptedPatterns !== undefined) this.#exemptKeys = exemptKeysOf(this.adoptedPatterns());
+    this.adoptedPatterns = undefined;
     return new PartitionStore({
       memory: this.memory,
       seed,

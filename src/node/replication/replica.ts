@@ -26,7 +26,7 @@ export class Replica implements Partition {
   epoch = 0;
   clockOffsetMs = 0;
   born: number | undefined;
-  /** The `clockOffsetMs` from {@link Begin}, kept during the sync. */
+  /** The `clockOffsetMs` from {@link Begin}, kept until the owner's clock has been measured. */
   ownerOffsetMs: number | undefined;
   /** The ownership epoch of the owner that this replica follows. */
   since: number;

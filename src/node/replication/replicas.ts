@@ -4,6 +4,7 @@
  */
 import { crc32 } from "node:zlib";
 import { messageOf } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
 import type { JournalWaiter } from "../../disk/journal.ts";
 import { clockOffsetMs } from "../../engine/keyspace/expiry.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
@@ -69,8 +70,7 @@ export interface ReplicasOptions {
   since(partition: number): number;
   /** This node's incarnation. */
   self(): string;
-  /** This node's wall clock. */
-  wallMs(): number;
+  readonly runtime: Pick<Runtime, "wallMs" | "after">;
   /** How far that incarnation's wall clock is ahead of this node's. Undefined until it has been measured. */
   aheadMs(incarnation: string): number | undefined;
   /** Called when a write that this node routed to the owner is committed: see `Write.completes`. */
@@ -93,6 +93,7 @@ interface Completed {
 
 /** The number of writes per message whose entries are prefetched. */
 const prefetchedMax = 512;
+const clockRetryMs = 50;
 
 /** Waits until the disk has all writes of one message. */
 class Saving implements JournalWaiter {
@@ -206,6 +207,7 @@ export class Replicas {
     const replica = this.#replicas.get(partition);
     if (replica?.isComplete === false) discard(replica);
     this.#set(partition, undefined);
+    if (replica !== undefined) this.#setClock(partition, replica);
     return replica?.isComplete === true ? replica : undefined;
   }
 
@@ -344,7 +346,7 @@ export class Replicas {
         const { lsn, entries, checksum, committedLsn, born } = decodeFinal(body);
         replica.commit(committedLsn);
         replica.born = born;
-        this.#setClock(replica);
+        this.#setClock(partition, replica);
         replica.isComplete =
           replica.lsn === lsn && replica.store.size === entries && replica.checksum === checksum;
         room?.completed(partition);
@@ -408,26 +410,31 @@ export class Replicas {
     store: PartitionStore,
     history: History | undefined,
   ): void {
-    const { stores, wallMs } = this.#options;
+    const { stores, runtime } = this.#options;
     const dedupRecords = new DedupRecords(stores.answers);
     // The owner has the same invalidations. It has either removed their entries already, or sends them again.
     store.invalidations.clear();
     const begun = new Replica({ store, dedupRecords, history }, since, from, session);
     begun.lsn = lsn;
     begun.epoch = since;
-    begun.clockOffsetMs = clockOffsetMs(nowMs, wallMs());
+    begun.clockOffsetMs = clockOffsetMs(nowMs, runtime.wallMs());
     begun.ownerOffsetMs = ownerOffsetMs;
     this.#set(partition, begun);
   }
 
   /**
    * Refines the clock offset with the measured difference to the owner's clock, which excludes network delay.
-   * Entries then expire neither early nor late, and don't reappear.
+   * Entries then expire neither early nor late, and don't reappear. A short sync can end before the first measurement.
    */
-  #setClock(replica: Replica): void {
+  #setClock(partition: number, replica: Replica): void {
+    if (replica.ownerOffsetMs === undefined) return;
     const aheadMs = this.#options.aheadMs(replica.from);
-    if (aheadMs === undefined || replica.ownerOffsetMs === undefined) return;
-    replica.clockOffsetMs = Math.round(replica.ownerOffsetMs + aheadMs);
+    if (aheadMs !== undefined) {
+      replica.clockOffsetMs = Math.round(replica.ownerOffsetMs + aheadMs);
+      replica.ownerOffsetMs = undefined;
+    } else if (this.get(partition) === replica) {
+      this.#options.runtime.after(clockRetryMs, () => this.#setClock(partition, replica));
+    }
   }
 
   /** Answers an offer with the position of this node's retained replica, if it has one. */
@@ -482,6 +489,7 @@ export class Replicas {
     if (replica?.isComplete !== true) return Buffer.from([Position.none]);
     if (replica.from === from && replica.session > session) return Buffer.from([Position.stale]);
     replica.endReads();
+    if (replica.from !== from) replica.ownerOffsetMs = undefined;
     replica.from = from;
     replica.born = decodeBorn(body);
     replica.since = since;

@@ -74,7 +74,7 @@ class ReplicaNode {
       log: silentLog,
       stores,
       refuses: () => false,
-      wallMs: () => systemRuntime.wallMs(),
+      runtime: systemRuntime,
       aheadMs: () => this.ownerAheadMs,
       since: () => this.since,
       needs: () => false,
@@ -286,6 +286,16 @@ test("a replica uses the owner's expiry clock, corrected by the measured clock d
   expect(node.replica!.clockOffsetMs).toBe(-4_700);
   // Without a measurement, the offset includes the message's delay.
   expect(Math.abs(other.replica!.clockOffsetMs + 5_000)).toBeLessThan(5_000);
+  other.ownerAheadMs = -360;
+  await expect.poll(() => other.replica!.clockOffsetMs).toBe(-5_360);
+});
+
+test("a replica that takes over uses a clock measurement that arrived after its sync", async () => {
+  const network = new Network();
+  const node = network.add("b");
+  await new Owner(network, "a", 1).syncReplica(node.member);
+  node.ownerAheadMs = -360;
+  expect(node.replicas.take(partition)!.clockOffsetMs).toBe(-360);
 });
 
 describe("replication of a partition", () => {

@@ -60,6 +60,11 @@ export function differencesOf(members: readonly MemberSettings[], client?: Membe
   });
 }
 
+export function noEvictOf(members: readonly MemberSettings[]): string[] {
+  const lists = members.map(({ settings }) => JSON.parse(String(settings?.["no-evict"] ?? "[]")) as string[]);
+  return [...new Set(lists.flat())].sort();
+}
+
 function shortened(ids: readonly string[]): string {
   const more = ids.length - idsShownMax;
   const shown = ids.slice(0, idsShownMax).join(" and ");

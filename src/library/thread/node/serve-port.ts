@@ -17,7 +17,7 @@ import type { RedisEndpoint } from "./redis-endpoint.ts";
 import { SpanRecorder } from "./span-recorder.ts";
 
 export async function servePort(setup: PortSetup): Promise<void> {
-  const { port, credentialPort, flags, near, isLogged, isTraced, isWorker } = setup;
+  const { port, credentialPort, flags, near, isLogged, isTraced, isWorker, awaitsSuccessor } = setup;
   const post = (message: FromNode): void => postTo(port, message);
   const notices = new NoticeSender(flags, post);
   const spans = isTraced
@@ -28,7 +28,7 @@ export async function servePort(setup: PortSetup): Promise<void> {
     : undefined;
   const options = { ...setup.options, ...(isLogged && { log: notices.log }) };
   const redis = setup.redis && (await redisEndpointOf(setup.redis, options));
-  const thread = { near, spans, ...redis?.slot.nodeOptions };
+  const thread = { near, spans, awaitsSuccessor, ...redis?.slot.nodeOptions };
   const handle = nodeOf(
     options,
     { thread, isWorker, credentials: credentialPort && new RemoteCredentials(credentialPort) },

@@ -18,6 +18,8 @@ export interface NodeSetup {
   readonly isTraced: boolean;
   /** Whether the application's thread is a worker thread. */
   readonly isWorker: boolean;
+  /** See `RingOptions`. */
+  readonly awaitsSuccessor?: boolean;
 }
 
 export interface PortSetup extends NodeSetup {
