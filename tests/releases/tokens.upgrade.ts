@@ -1,6 +1,5 @@
 /** The fencing tokens and versions of a cluster that 0.8.0 has founded, which has no token base. */
 import { expect, onTestFinished, test } from "vitest";
-import { thisRelease } from "../../src/config/release.ts";
 import { SharedProcess } from "../support/shared-process.ts";
 import { temporaryFolder } from "./compatibility/stored-cluster.ts";
 import { folderOf, lastRelease } from "./releases.ts";
@@ -29,7 +28,7 @@ test("an upgrade from 0.8.0 keeps the values and the order of tokens and version
   await takeToken(old);
   await old.run("await cache.close()");
   const current = await start(store);
-  expect(await current.run("return cache.status()")).toMatchObject({ feature_level: thisRelease.level });
+  expect(await current.run("return cache.status()")).toMatchObject({ feature_level: lastRelease.level });
   expect(await entryAt(current)).toEqual(entry);
   await takeToken(between);
   await between.run("await cache.close()");
