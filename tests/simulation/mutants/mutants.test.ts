@@ -85,7 +85,7 @@ const bugs: Record<Bug, Found> = {
   overtakeOnRetry: { profile: "pipelines", seeds: 100 },
   forgetUnchanged: { profile: "pipelines", seeds: 100, first: 4 },
   readWithoutLease: { profile: "replicaReads", seeds: 100, first: 13 },
-  dropWhileLeased: { profile: "droppedReplicas", seeds: 100 },
+  dropWhileLeased: { profile: "droppedReplicas", seeds: 100, first: 54 },
   readDirtyKey: { profile: "unevenReplicas", seeds: 200, first: 34 },
   visibleUnderLock: { profile: "transactions", seeds: 100, first: 10 },
   replicaReadOvertakes: { profile: "replicaReads", seeds: 100 },
