@@ -3,7 +3,7 @@
  *
  *     request  records
  *     record   u32 ID, u16 count, entries; without entries, it releases the reservation
- *     entry    u16 slot and {@link Has}; with `key`: u16 length, key
+ *     entry    u16 slot and {@link Has}; with `key`: u32 length, key
  *     reply    per record: u16 number of entries granted, counted from the first; u16 number of values; values
  *     value    of the next entry's key, as `putResult` writes it
  */
@@ -28,7 +28,7 @@ export interface ReservationRecord {
 
 export function recordSizeBytes({ entries }: ReservationRecord): number {
   let sizeBytes = recordHeaderBytes;
-  for (const { getKey } of entries) sizeBytes += getKey === undefined ? 2 : 4 + getKey.length;
+  for (const { getKey } of entries) sizeBytes += getKey === undefined ? 2 : 6 + getKey.length;
   return sizeBytes;
 }
 
@@ -41,8 +41,8 @@ export function encodeRecords(records: readonly ReservationRecord[], sizeBytes: 
     for (const { slot, isWrite, getKey: key } of entries) {
       at = putUint16(bytes, at, slot | (isWrite ? Has.write : 0) | (key === undefined ? 0 : Has.key));
       if (key === undefined) continue;
-      copyBytes(key.bytes, key.from, key.to, bytes, putUint16(bytes, at, key.length));
-      at += 2 + key.length;
+      copyBytes(key.bytes, key.from, key.to, bytes, putUint32(bytes, at, key.length));
+      at += 4 + key.length;
     }
   }
   return bytes;
@@ -57,8 +57,8 @@ export function decodeRecords(bytes: Buffer): ReservationRecord[] {
     at += recordHeaderBytes;
     for (let i = 0; i < entries.length; i++) {
       const word = uint16At(bytes, at);
-      const keyEnd = (word & Has.key) === 0 ? 0 : at + 4 + uint16At(bytes, at + 2);
-      const getKey = keyEnd === 0 ? undefined : new Key().of(bytes, at + 4, keyEnd);
+      const keyEnd = (word & Has.key) === 0 ? 0 : at + 6 + uint32At(bytes, at + 2);
+      const getKey = keyEnd === 0 ? undefined : new Key().of(bytes, at + 6, keyEnd);
       entries[i] = { slot: word % slotCount, isWrite: (word & Has.write) !== 0, getKey };
       at = keyEnd || at + 2;
     }

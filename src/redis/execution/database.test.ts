@@ -205,7 +205,7 @@ test("keys of 64 KiB work through every node, and replicas have the databases", 
   for (const [i, redis] of clients.entries()) {
     await redis.pipeline().set(longest, "0").flushdb().select(1).exec();
     expect(await redis.incr(longest)).toBe(i + 1);
-    expect(await redis.mget(longest, "none")).toEqual([`${i + 1}`, null]);
+    expect(await redis.mget(longest, "none", longest)).toEqual([`${i + 1}`, null, `${i + 1}`]);
     await expect(redis.get(`${longest}k`)).rejects.toThrow("longer than 64 KiB");
   }
   const owner = cluster.nodes.findIndex((node) => node.owner(Buffer.from(longest)).is_local);
