@@ -56,6 +56,8 @@ export class TestCache<V = unknown> extends Cache<V> {
     const host = new Host(new DirectNode({ node, runtime: clock, log: defaultLog, release: async () => {} }));
     // `advance` would overtake a deferred renewal, and a frozen clock can't tell a rate-limit window from the one after a reset.
     host.stopDeferring();
+    // It needs no `close()`, so it must leave no listeners.
+    host.unsaved.close();
     super(host, { codec: new Codec(options), defaults: options.defaults, policy: policyOf(options) });
     this.#clock = clock;
   }

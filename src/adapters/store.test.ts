@@ -27,14 +27,15 @@ test("invalid arguments throw at once", async () => {
     [cache, 1, functions],
     [cache, "x".repeat(256), functions],
     [cache, "a", undefined],
-    [cache, "a", { load: functions.load }],
+    [cache, "a", { ...functions, save: null }],
     [cache, "a", { ...functions, delay: "soon" }],
     [cache, "a", { ...functions, tags: [] }],
   ] as unknown as Parameters<typeof backedCache>[];
   for (const args of invalid)
     expect(() => backedCache(...args)).toThrow(expect.objectContaining({ code: "OPTION_INVALID" }));
   const rows = backedCache(cache, "a", functions);
-  await expect(rows.get(7 as never)).rejects.toMatchObject({ code: "KEY_MISSING" });
+  await expect(rows.get({} as never)).rejects.toMatchObject({ code: "KEY_MISSING" });
+  await expect(rows.get(2 ** 53)).rejects.toMatchObject({ code: "KEY_INVALID" });
   await expect(rows.set("k".repeat(65_536), 1)).rejects.toMatchObject({ code: "KEY_TOO_LONG" });
   await expect(rows.set("k", undefined)).rejects.toMatchObject({ code: "FIELD_INVALID" });
   await expect(rows.set("k", 1, { ttl: 1 } as never)).rejects.toMatchObject({ code: "OPTION_INVALID" });

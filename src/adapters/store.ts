@@ -6,8 +6,13 @@ import type { BackedCacheOptions } from "../library/backed/options.ts";
 import type { Cache } from "../library/cache.ts";
 import { markProcessStateful } from "../library/lifecycle/stateful-process.ts";
 
-export type { UnsavedChange } from "../library/backed/options.ts";
+export type { BackedResults } from "../library/backed/backed-cache.ts";
+export type { ForgetOptions } from "../library/backed/dropping.ts";
+export type { BackedKey, UnsavedChange } from "../library/backed/options.ts";
 export type { BackedCacheStatus } from "../reports/report.ts";
+export type { TablePool } from "./postgres-table/pool.ts";
+export { type PostgresTableOptions, postgresTable } from "./postgres-table/postgres-table.ts";
+export { versionsSql } from "./postgres-table/versions.ts";
 export type { BackedCache, BackedCacheOptions };
 
 markProcessStateful();

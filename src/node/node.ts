@@ -19,7 +19,8 @@ import type {
 import { collectSlowLogs, type SlowLogReport, serveSlowLog } from "../reports/slow-log-report.ts";
 import { slowOperationOf } from "../reports/slow-operations.ts";
 import { statsReport, statusReport } from "../reports/status-report.ts";
-import { serveUnsaved } from "../reports/unsaved-report.ts";
+import { lossOf, serveUnsaved } from "../reports/unsaved-report.ts";
+import { livingMembers } from "../ring/partition-map/partition-map.ts";
 import { Readiness } from "../ring/readiness.ts";
 import type { Ring } from "../ring/ring.ts";
 import { expositionOf } from "../telemetry/metrics/exposition.ts";
@@ -378,7 +379,7 @@ export class CacheNode implements CacheService {
 
   /**
    * Finishes the operations in flight, drains, leaves the ring and calls {@link close}. No acknowledged write
-   * is lost.
+   * is lost, unless it throws {@link loss}.
    */
   async leave(): Promise<void> {
     if (this.#closed) return;
@@ -392,13 +393,27 @@ export class CacheNode implements CacheService {
     // map.
     near?.release();
     this.#parts.router.replicas?.close();
+    let loss: RingcacheError | undefined;
     if (persistence?.isOn === true && this.ring.state === "open") await this.#withdraw(persistence);
     else {
       if (watches.handover.isNeeded) await this.ring.drain().then(() => watches.handover.flush());
+      if (this.#parts.stores.memory.unsavedBytes > 0) loss = await this.ring.drain().then(() => this.loss);
       await this.ring.close().finally(() => this.close());
     }
     await this.close();
     this.ring.requireSaved();
+    if (loss !== undefined) throw loss;
+  }
+
+  /** Whether this node is a member, and all others are leaving or gone. */
+  get isLast(): boolean {
+    const { map, nodeId, isClient } = this.ring;
+    return !isClient && livingMembers(map).every(({ id, leaving }) => leaving || id === nodeId);
+  }
+
+  /** The error for the unsaved entries of backed caches that would end with this node. Undefined if there are none. */
+  get loss(): RingcacheError | undefined {
+    return this.isLast && this.#parts.persistence?.isOn !== true ? lossOf(this.#parts.unsaved()) : undefined;
   }
 
   /** Stops immediately. The other nodes see this as a crash, and data that only this node held is lost. */

@@ -17,12 +17,18 @@ const fatal: readonly NodeJS.Signals[] = [...watched, "SIGTERM", "SIGINT", "SIGK
 const survivesSignals = process.pid === 1;
 
 let watcherCount = 0;
+const finishers = new Set<() => Promise<void> | undefined>();
 let stopIntercepting: (() => void) | undefined;
 
-/** Runs the exit handlers before a signal kills the process. Call the returned function once to stop watching. */
-export function watchFatalSignals(): () => void {
+/**
+ * Runs the exit handlers before a signal kills the process. A signal without another listener first waits for `finish`, which
+ * must not reject. Call the returned function once to stop watching.
+ */
+export function watchFatalSignals(finish?: () => Promise<void> | undefined): () => void {
+  if (finish !== undefined) finishers.add(finish);
   if (watcherCount++ === 0) for (const signal of watched) listen(signal);
   return () => {
+    if (finish !== undefined) finishers.delete(finish);
     if (--watcherCount > 0) return;
     for (const signal of watched) process.off(signal, onSignal);
     stopIntercepting?.();
@@ -64,5 +70,11 @@ function onSignal(signal: NodeJS.Signals): void {
   // The other listeners must find the process as it would be without ringcache.
   process.off(signal, onSignal);
   microtask(() => listen(signal));
-  if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+  if (process.listenerCount(signal) > 0) return;
+  const raise = (): void => {
+    process.off(signal, onSignal);
+    process.kill(process.pid, signal);
+  };
+  if (finishers.size === 0) raise();
+  else void Promise.all(Array.from(finishers, (finish) => finish())).then(raise);
 }

@@ -18,6 +18,7 @@ export type ExitHandler = (step: ExitStep, timeoutMs: number) => void;
 /** Each node's exit handler, and how many ms it has blocked. Module-level because an exit ends all nodes. */
 const handlers = new Map<ExitHandler, number>();
 let extendedUntilMs = 0;
+let hasFailed = false;
 
 /** Calls `handler` on `process.exit()`, an uncaught exception or an empty event loop. Returns an undo function. */
 export function onProcessExit(handler: ExitHandler): () => void {
@@ -38,6 +39,17 @@ export function onProcessExit(handler: ExitHandler): () => void {
 /** Exempts the next `durationMs` from the limit on how long an exit may block. */
 export function extendExit(durationMs: number): void {
   extendedUntilMs = systemRuntime.monotonicMs() + durationMs;
+}
+
+/** Makes the exit code 1, unless it reports a failure already. */
+export function failProcess(): void {
+  hasFailed = true;
+  if (!Number(process.exitCode)) process.exitCode = 1;
+}
+
+/** Whether the process should exit with its code, instead of letting a signal end it. */
+export function hasProcessFailed(): boolean {
+  return hasFailed;
 }
 
 /** Runs the handlers when no `exit` event will come. Without `mayBlock`, they only report lost writes. */

@@ -8,7 +8,7 @@
 import { constants } from "node:os";
 import { keptAlive, microtask, type Runtime } from "../base/runtime.ts";
 import { interceptRaisedSignals } from "./fatal-signals.ts";
-import { extendExit, runExitHandlers } from "./process-exit.ts";
+import { extendExit, failProcess, hasProcessFailed, runExitHandlers } from "./process-exit.ts";
 
 const signals = ["SIGTERM", "SIGINT"] as const;
 type Signal = (typeof signals)[number];
@@ -102,7 +102,10 @@ export class ShutdownSignals {
       // Leave the promise callback first, so that a listener's exception stays an uncaught exception.
       runtime.soon(() => this.#passOn(signal, true));
     };
-    keptAlive(runtime, hasOwnShutdown ? this.#target.drain() : this.#target.close()).then(passOn, passOn);
+    keptAlive(runtime, hasOwnShutdown ? this.#target.drain() : this.#target.close()).then(passOn, (error) => {
+      if (error?.code === "SAVE_FAILED") failProcess();
+      passOn();
+    });
     this.#supervise(hasOwnShutdown, passOn);
   }
 
@@ -115,7 +118,7 @@ export class ShutdownSignals {
       const waitedMs = runtime.monotonicMs() - this.#signalledAtMs;
       const progress = handle.backgroundProgress;
       if (progress === undefined || progress !== last.progress) last = { progress, atMs: waitedMs };
-      if (this.#target.isSaving === true && waitedMs < delayMsMax) runtime.after(checkEveryMs, check);
+      if (this.#target.isSaving === true) runtime.after(checkEveryMs, check);
       else if (handle.isStalled && waitedMs >= stalledAfterMs) passOn();
       else if (hasOwnShutdown && (waitedMs >= delayMsMax || waitedMs - last.atMs >= idleMsMax)) passOn();
       else runtime.after(checkEveryMs, check);
@@ -129,6 +132,7 @@ export class ShutdownSignals {
     void this.#target.closed.then(interceptRaisedSignals(mayBlock));
     if (!this.#release() || process.emit(signal, signal)) return;
     runExitHandlers(false);
+    if (hasProcessFailed()) process.exit();
     process.kill(process.pid, signal);
     // The first process of a container ignores signals that it has no listener for.
     process.exit(128 + constants.signals[signal]);

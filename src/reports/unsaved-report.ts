@@ -1,5 +1,6 @@
 /** The unsaved entries of backed caches: those of a node's partitions, and their sum over the cluster. */
 import { counted } from "../base/counted.ts";
+import { RingcacheError } from "../base/errors.ts";
 import { livingMembers } from "../ring/partition-map/partition-map.ts";
 import type { Ring } from "../ring/ring.ts";
 import { poll } from "./poll.ts";
@@ -45,6 +46,16 @@ export function unsavedWarnings(node: string, all: readonly BackedCacheStatus[])
       ({ name, unsaved_entries }) =>
         `saves of the backed cache "${name}" are failing, and ${node} has ${counted(unsaved_entries, "unsaved entry", "unsaved entries")} of it`,
     );
+}
+
+/** The error of the last node, if it ends with these entries. Like a warning, it names no key. */
+export function lossOf(all: readonly BackedCacheStatus[]): RingcacheError | undefined {
+  if (all.length === 0) return undefined;
+  const lost = all.map(
+    ({ name, unsaved_entries }) =>
+      `${counted(unsaved_entries, "unsaved entry", "unsaved entries")} of "${name}"`,
+  );
+  return new RingcacheError("SAVE_FAILED", `the last node is ending, and loses ${lost.join(", ")}`);
 }
 
 export function serveUnsaved(ring: Ring, read: () => readonly UnsavedReport[]): void {

@@ -607,6 +607,11 @@ export class Ring extends RingEmitter {
     return member && this.#services.health.heartbeats.clocks.aheadMsOf(member.id);
   }
 
+  /** See `Clocks.fastestWallMs`. */
+  get fastestWallMs(): number {
+    return this.#services.health.heartbeats.clocks.fastestWallMs;
+  }
+
   /** The incarnations of members and clients that are certain to have died or left. */
   departed(): ReadonlySet<string> {
     return this.#membership.view.departed(this.map.members);

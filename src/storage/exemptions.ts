@@ -60,8 +60,9 @@ export class Exemptions {
     const key = this.#segments.keyOf(ref);
     if (databaseOf(key) !== backedDatabase) return;
     const flags = flagsAt(this.#segments.bytesOf(ref), this.#segments.placeOf(ref));
-    const { storedAtMs } = decodeExtension(this.#segments.valueOf(ref, flags & Flag.length));
-    this.unsaved.add(backedNameOf(key).toString("latin1"), key.toString("latin1"), sizeBytes, storedAtMs);
+    const extension = decodeExtension(this.#segments.valueOf(ref, flags & Flag.length));
+    this.#memory.writeClock.observe(extension.writtenUs);
+    this.unsaved.add(backedNameOf(key).toString("latin1"), key.toString("latin1"), sizeBytes, extension);
   }
 
   /** Call it before a record is killed, or overwritten by one with `nextFlags`. */

@@ -9,6 +9,7 @@
  * - u32 `plainBytes`
  * - u8 tag count, then each tag's u8 length and bytes
  * - u48 `writtenSince` and u48 `writtenAt`, of an unsaved entry
+ * - f64 `writtenUs` and f64 `deletedUs`, from feature level 10 on
  *
  * Fields added by later releases follow, and are skipped.
  */
@@ -118,7 +119,7 @@ export function compressionOf(flags: number): number {
   return (flags & Flag.compression) >>> 24;
 }
 
-const Has = { stale: 1, stored: 2, idle: 4, plain: 8, tags: 16, written: 32, loaded: 64 } as const;
+const Has = { stale: 1, stored: 2, idle: 4, plain: 8, tags: 16, written: 32, loaded: 64, time: 128 } as const;
 
 /** All times in milliseconds; 0: none. */
 export interface Extension {
@@ -133,6 +134,10 @@ export interface Extension {
   readonly writtenAt: number;
   /** In a backed cache, the token epoch of that write. */
   readonly writtenSince: number;
+  /** The write time of an unsaved entry, in microseconds since 1970: see `WriteClock`. */
+  readonly writtenUs: number;
+  /** The write time of an unsaved delete that the entry has replaced. */
+  readonly deletedUs: number;
   /** The value's size before compression. */
   readonly plainBytes: number;
   readonly tags: readonly Buffer[];
@@ -147,6 +152,8 @@ export const noExtension: Extension = {
   endsAtMs: 0,
   writtenAt: 0,
   writtenSince: 0,
+  writtenUs: 0,
+  deletedUs: 0,
   plainBytes: 0,
   tags: [],
   isLoaded: false,
@@ -168,10 +175,11 @@ export function encodeExtension(extension: Extension): Buffer {
     (plainBytes === 0 ? 0 : Has.plain) |
     (tags.length === 0 ? 0 : Has.tags) |
     (writtenSince === 0 ? 0 : Has.written) |
-    (extension.isLoaded ? Has.loaded : 0);
+    (extension.isLoaded ? Has.loaded : 0) |
+    (extension.writtenUs === 0 ? 0 : Has.time);
   if (has === 0) return Buffer.alloc(0);
   const tagBytes = tags.reduce((sum, tag) => sum + 1 + tag.length, 1);
-  const bytes = Buffer.allocUnsafe(1 + 7 * timeBytes + 4 + tagBytes);
+  const bytes = Buffer.allocUnsafe(1 + 7 * timeBytes + 4 + tagBytes + 16);
   let at = bytes.writeUInt8(has);
   if (staleMs !== 0) at = bytes.writeUIntBE(staleMs, at, timeBytes);
   if (storedAtMs !== 0) at = bytes.writeUIntBE(storedAtMs, at, timeBytes);
@@ -189,6 +197,8 @@ export function encodeExtension(extension: Extension): Buffer {
   }
   if (writtenSince !== 0)
     for (const one of [writtenSince, writtenAt]) at = bytes.writeUIntBE(one, at, timeBytes);
+  if (extension.writtenUs !== 0)
+    at = bytes.writeDoubleBE(extension.deletedUs, bytes.writeDoubleBE(extension.writtenUs, at));
   return bytes.subarray(0, at);
 }
 
@@ -209,6 +219,8 @@ export function decodeExtension(bytes: Buffer): Extension {
     endsAtMs: number(Has.idle),
     writtenAt: number(Has.idle),
     writtenSince: 0,
+    writtenUs: 0,
+    deletedUs: 0,
     plainBytes: number(Has.plain, 4),
     tags: (has & Has.tags) === 0 ? [] : [...tagsFrom(bytes, at)],
     isLoaded: (has & Has.loaded) !== 0,
@@ -217,6 +229,9 @@ export function decodeExtension(bytes: Buffer): Extension {
   if ((has & Has.tags) !== 0) at += extension.tags.reduce((sum, tag) => sum + 1 + tag.length, 1);
   extension.writtenSince = number(Has.written);
   extension.writtenAt = number(Has.written);
+  if ((has & Has.time) === 0) return extension;
+  extension.writtenUs = bytes.readDoubleBE(at);
+  extension.deletedUs = bytes.readDoubleBE(at + 8);
   return extension;
 }
 

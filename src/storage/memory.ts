@@ -2,6 +2,7 @@
  * The allocator shared by all stores of a node. It cuts blocks of four sizes from a few large chunks outside
  * the V8 heap, and recycles them. Nothing is left to the garbage collector, so usage is known to the byte.
  */
+import { WriteClock } from "./backed/write-clock.ts";
 
 /** Eviction starts when less than 1/`reserveParts` of the limit is free. */
 const reserveParts = 64;
@@ -56,6 +57,7 @@ export class StoreMemory {
   exemptBytes = 0;
   /** Memory used by the unsaved entries of backed caches, which are exempt too. */
   unsavedBytes = 0;
+  readonly writeClock: WriteClock = new WriteClock();
   /** The records of rate-limit counters, in all stores. */
   counterBytes = 0;
   #usedBytes = 0;

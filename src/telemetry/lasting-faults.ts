@@ -48,6 +48,7 @@ type ReportedOtherwise =
   | "thread-failed"
   | "thread-unavailable"
   | "writes-unconfirmed"
+  | "save-failed"
   | "flush-incomplete"
   | "redis-port-failed"
   | "folder-unavailable"
@@ -115,7 +116,6 @@ export const lastingFaults: Partial<Record<LogEvent, LastingFault>> = {
   "transfer-invalid": { ...bug, ...retried },
   "copy-missing": { code: "RINGCACHE_DATA" },
   "unsaved-entries-lost": { code: "RINGCACHE_DATA" },
-  "save-failed": { code: "RINGCACHE_DATA", ...loggedEachMinute },
   "platform-replaced": { code: "RINGCACHE_DATA" },
   "drain-incomplete": { code: "RINGCACHE_DATA" },
   "disk-failed": disk,

@@ -231,7 +231,7 @@ describe.each(placements)("a backed cache with a node $name", ({ threads }) => {
     const refusals = new Set<string>();
     for (const key of keysOf(800)) {
       await settle(
-        rows.set(key, page).then(
+        rows.set(key, page, { timeout: "50ms" }).then(
           () => written.push(key),
           ({ code, message }) => refusals.add(`${code}: ${message}`),
         ),

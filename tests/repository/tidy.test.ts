@@ -55,7 +55,7 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
  */
 const layers: Readonly<Record<string, string>> = {
   src: "register|cli .|adapters query-cache http|dashboard|library redis users node reports engine ring peers|coordination|disk|storage net|process config input telemetry base",
-  "src/adapters": ". next|rate-limit|session shared",
+  "src/adapters": ". next|postgres-table|rate-limit|session shared",
   "src/config": "variables .",
   "src/query-cache": "engine attach install statistics analysis .",
   "src/node":

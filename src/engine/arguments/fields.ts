@@ -149,6 +149,7 @@ export const operationFields = {
   takeTurn: { ticket: "number", lifeMs: "number", waitMs: "number" },
   putInTurn,
   endTurn: { ticket: "number", ...version },
+  /** `expiry` is a write time that this write's must exceed. */
   putUnsaved: putInTurn,
   addUnsaved: { delta: "number" },
   claimUnsaved: {
@@ -158,6 +159,8 @@ export const operationFields = {
     upTo: "number",
     count: "number",
     name: "value",
+    /** Limits the claim to entries that haven't failed, and became unsaved by this write time. Needs feature level 10. */
+    untilUs: "number?",
   },
   markSaved: { ...version, expiry: "number" },
   markFailed: { message: "value" },

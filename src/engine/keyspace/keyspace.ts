@@ -63,6 +63,10 @@ export interface KeyspaceHost {
   tokenBase?(): number;
   /** Whether the partition's nodes have room for an unsaved entry with a value of this size. */
   hasUnsavedRoom?(partition: number, sizeBytes: number): boolean;
+  /** Whether unsaved entries have filled half of their share on this node. */
+  isUnsavedFilling?(): boolean;
+  /** The write time of an unsaved entry, which exceeds `afterUs`: see `WriteClock`. 0 below feature level 10. */
+  nextWriteUs?(afterUs: number): number;
   /** Whether the whole cluster is stopping, or may yield to another. */
   mayLoseEntries?(): boolean;
   /** See `config/release.ts`. Default: true. */

@@ -22,6 +22,7 @@ import {
   foundOf,
   isNegative,
   PutFlag,
+  type PutResult,
   resultOf,
   type Version,
 } from "./types/entries.ts";
@@ -38,13 +39,15 @@ export function mayWriteBacked({ code, flags }: Operation): boolean {
   return backedCodes.includes(code) || (code === Code.put && (flags & PutFlag.ofToken) !== 0);
 }
 
-/** The fifth number in the result of {@link putUnsaved}. */
+/** The fifth number in the result of {@link putUnsaved}. {@link Found.times} come seventh. */
 export const PutNotice = {
   none: 0,
   /** The cluster may lose the entry soon, so the writer must save it before it acknowledges the write. */
   saveNow: 1,
   /** Nothing was stored, because unsaved entries have filled their share of memory. */
   full: 2,
+  /** The share is half full, so the writer shouldn't wait for its `delay`. */
+  filling: 3,
 } as const;
 
 function storeUnsaved(
@@ -54,7 +57,8 @@ function storeUnsaved(
   value: Buffer,
   flags = 0,
   plainBytes = 0,
-): number[] {
+  afterUs = 0,
+): Result[] {
   const listing = listOf(space, key)?.listings.get(key.latin1);
   const grows = listing === undefined || value.length > before!.storedBytes;
   if (grows && space.host?.hasUnsavedRoom?.(space.partition, value.length) === false)
@@ -64,13 +68,33 @@ function storeUnsaved(
     storedAtMs: listing?.sinceMs ?? Math.floor(space.nowMs),
     writtenSince: space.born,
     writtenAt: space.version,
+    writtenUs: space.host?.nextWriteUs?.(afterUs) ?? 0,
+    deletedUs: listing === undefined ? 0 : before!.extension[isNegative(before!) ? "writtenUs" : "deletedUs"],
     plainBytes,
     tags: [unrestorableTagBytes],
     isLoaded: true,
   };
   space.setFlagged(key, flaggedBytes((flags & givenFlags) | Flag.exempt, extension, value), 0);
-  const notice = space.host?.mayLoseEntries?.() === true ? PutNotice.saveNow : PutNotice.none;
-  return [1, space.born, space.version, 0, notice];
+  return [1, space.born, space.version, 0, noticeOf(space), 0, [extension.writtenUs, extension.deletedUs]];
+}
+
+function noticeOf({ host }: Keyspace): number {
+  if (host?.mayLoseEntries?.() === true) return PutNotice.saveNow;
+  return host?.isUnsavedFilling?.() === true ? PutNotice.filling : PutNotice.none;
+}
+
+export interface UnsavedPutResult extends PutResult {
+  readonly notice: number | undefined;
+  /** Only from {@link addUnsaved}. */
+  readonly sum: number | undefined;
+  readonly times: Found["times"];
+}
+
+/** Decodes the result of {@link putUnsaved} and {@link addUnsaved}. */
+export function unsavedPutResultOf(result: Result): UnsavedPutResult {
+  type Fields = readonly [number, number, number, number?, number?, number?, Found["times"]?];
+  const [stored, since, lsn, isContended, notice, sum, times] = result as Fields;
+  return { stored: stored === 1, since, lsn, isContended: isContended === 1, notice, sum, times };
 }
 
 const put: Execute = (space, { keys, values, numbers, flags }) => {
@@ -81,18 +105,20 @@ const put: Execute = (space, { keys, values, numbers, flags }) => {
   const before = space.peekAny(keys[0]!);
   const isUnchanged = before?.isStale === false && before.writtenAt === lsn + space.carriedLsns(since);
   if ((flags & PutFlag.ifVersion) !== 0 && !isUnchanged) return [0, 0, 0];
-  return storeUnsaved(space, keys[0]!, before, values[At.putUnsaved.value]!.buffer, entryFlags, plainBytes);
+  if ((flags & PutFlag.ifAbsent) !== 0 && before !== undefined && !isNegative(before)) return [0, 0, 0];
+  const { buffer: value } = values[At.putUnsaved.value]!;
+  return storeUnsaved(space, keys[0]!, before, value, entryFlags, plainBytes, numbers[At.putUnsaved.expiry]);
 };
 
 const conditionalPut = inTurn(put);
 
-/** Like `putInTurn`, for `Put.isUnsaved`. Its only condition is a version, without which it ignores turns. */
+/** Like `putInTurn`, for `Put.isUnsaved`. Without a version as its condition, it ignores turns. */
 export const putUnsaved: Execute = (space, request) =>
   ((request.flags & PutFlag.ifVersion) === 0 ? put : conditionalPut)(space, request);
 
 /**
- * Adds `delta` to a loaded entry that has decimal digits or no value. The result is that of {@link putUnsaved}, followed by the
- * sum. In any other case, and while updates take turns, it stores nothing, and the caller uses an update.
+ * Adds `delta` to a loaded entry that has decimal digits or no value. The result is that of {@link putUnsaved}, with the sum as its
+ * sixth number. In any other case, and while updates take turns, it stores nothing, and the caller uses an update.
  */
 export const addUnsaved: Execute = (space, { keys, numbers }) => {
   const key = keys[0]!;
@@ -103,7 +129,9 @@ export const addUnsaved: Execute = (space, { keys, numbers }) => {
   const sum =
     (isNegative(before) ? 0 : smallIntegerAt(stored, 0, stored.length)) + numbers[At.addUnsaved.delta]!;
   if (!Number.isSafeInteger(sum)) return [0, 0, 0];
-  return [...storeUnsaved(space, key, before, Buffer.from(`${sum}`)), sum];
+  const result = storeUnsaved(space, key, before, Buffer.from(`${sum}`));
+  result[5] = sum;
+  return result;
 };
 
 /** A position among a partition's unsaved entries. A pass covers those that were unsaved at its first page. */
@@ -115,12 +143,16 @@ export interface ClaimCursor {
   readonly upTo: number;
 }
 
+export type UnsavedWrite = Pick<Found, "value" | "flags" | "plainBytes" | "version" | "times">;
+
 export interface ClaimedEntry {
   /** As stored. */
   readonly key: Buffer;
-  readonly found: Found;
-  readonly version: Version;
+  readonly partition: number;
+  readonly write: UnsavedWrite;
   readonly hasFailed: boolean;
+  /** See `Listing.firstUs`. */
+  readonly firstUs: number;
 }
 
 export interface ClaimedPage {
@@ -131,12 +163,18 @@ export interface ClaimedPage {
   readonly hasSkipped: boolean;
 }
 
-/** With `isForced`, the page also has the entries that others have claimed. */
-export function claimOf(name: Buffer, cursor: ClaimCursor, count: number, isForced: boolean): AtomicBatch {
+export interface ClaimTerms {
+  /** Includes the entries that others have claimed, because those may never finish. */
+  readonly isForced?: boolean;
+  /** Excludes the entries that have failed, or have become unsaved after this write time. Needs feature level 10. */
+  readonly untilUs?: number | undefined;
+}
+
+export function claimOf(name: Buffer, cursor: ClaimCursor, count: number, terms: ClaimTerms): AtomicBatch {
   const { ownershipEpoch, after, upTo } = cursor;
-  const flags = Number(isForced);
-  const claim = operation(Code.claimUnsaved, [], { flags, ownershipEpoch, after, upTo, count, name });
-  return atomicBatchOf([claim], cursor.partition);
+  const { isForced, untilUs } = terms;
+  const fields = { flags: isForced ? 1 : 0, ownershipEpoch, after, upTo, count, name, untilUs };
+  return atomicBatchOf([operation(Code.claimUnsaved, [], fields)], cursor.partition);
 }
 
 /** It has no key, so its reply waits until all writes of the partition are committed. */
@@ -146,6 +184,7 @@ export const claimUnsaved: Execute = (space, { numbers, values, flags }) => {
   const after = numbers[At.claimUnsaved.after]!;
   const upTo = numbers[At.claimUnsaved.upTo]!;
   const count = numbers[At.claimUnsaved.count]!;
+  const untilUs = numbers[At.claimUnsaved.untilUs];
   const [from, to] = ownershipEpoch === space.ownershipEpoch ? [after, upTo] : [0, unsaved.lastOrder];
   const list = unsaved.lists.get(values[At.claimUnsaved.name]!.latin1);
   const entries: Result[] = [];
@@ -154,6 +193,7 @@ export const claimUnsaved: Execute = (space, { numbers, values, flags }) => {
     if (listing.order <= from) continue;
     if (listing.order > to) break;
     const hasFailed = list!.errors.has(name);
+    if (untilUs !== undefined && (hasFailed || listing.firstUs > untilUs)) continue;
     if (flags === 0 && isClaimed(listing, space.nowMs)) {
       skipped += Number(!hasFailed);
       continue;
@@ -167,6 +207,7 @@ export const claimUnsaved: Execute = (space, { numbers, values, flags }) => {
       entry.extension.writtenSince,
       Number(hasFailed),
       resultOf(space, entry),
+      listing.firstUs,
     ]);
     sizeBytes += key.length + entry.storedBytes;
     if (entries.length < count && sizeBytes < pageBytesMax) continue;
@@ -183,14 +224,14 @@ function isClaimed({ claimedAtMs, claimedUntilMs }: Listing, nowMs: number): boo
 
 /** Decodes and copies the result of {@link claimOf}. */
 export function claimedPageOf(results: Result, partition: number): ClaimedPage {
-  type Claimed = readonly [Span, number, number, Result];
+  type Claimed = readonly [Span, number, number, Result, number?];
   const [[ownershipEpoch, after, upTo, skipped, all]] = results as [
     [number, number, number, number, Claimed[]],
   ];
-  const entries = all.map(([key, since, hasFailed, result]) => {
+  const entries = all.map(([key, since, hasFailed, result, firstUs = 0]) => {
     const found = copyOfFound(foundOf(result)!);
-    const version = { since, lsn: found.version.lsn };
-    return { key: Buffer.from(key.buffer), found, version, hasFailed: hasFailed === 1 };
+    const write = { ...found, version: { since, lsn: found.version.lsn } };
+    return { key: Buffer.from(key.buffer), partition, write, hasFailed: hasFailed === 1, firstUs };
   });
   const next = after === 0 ? undefined : { partition, ownershipEpoch, after, upTo };
   return { entries, next, hasSkipped: skipped > 0 };
@@ -220,7 +261,7 @@ export const markSaved: Execute = (space, { keys, numbers }) => {
   else
     space.setFlagged(
       key,
-      flaggedBytes(flags & ~Flag.exempt, extension, stored),
+      flaggedBytes(flags & ~Flag.exempt, { ...extension, writtenUs: 0 }, stored),
       expiryAt(expiry, space.nowMs),
     );
   return 1;

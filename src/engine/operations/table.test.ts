@@ -117,7 +117,7 @@ const released: readonly (readonly [code: number, name: string, form: string, fi
   [135, "putInTurn", "fnnnnnnnnv", putInTurn],
   [136, "endTurn", "n", "ticket since lsn"],
   [137, "putUnsaved", "fnnnnnnnnv", putInTurn],
-  [138, "claimUnsaved", "fnnnnv", "flags ownershipEpoch after upTo count name"],
+  [138, "claimUnsaved", "fnnnnvn", "flags ownershipEpoch after upTo count name untilUs?"],
   [139, "markSaved", "n", "since lsn expiry"],
   [140, "markFailed", "v", "message"],
   [141, "forgetSaved", "", ""],

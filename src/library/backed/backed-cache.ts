@@ -1,53 +1,68 @@
 /** A cache that reads through to the application's `load`, and writes behind to its `save`. */
-import { type Outcome, RingcacheError } from "../../base/errors.ts";
-import { keptAlive, raceTimeout } from "../../base/runtime.ts";
-import { unsavedShare } from "../../config/config.ts";
-import { described, requireIterable } from "../../config/options.ts";
-import { Code, ofKey, operation } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
-import { PutNotice } from "../../engine/operations/backed.ts";
-import { type Put, type PutResult, storedOf } from "../../engine/operations/types/entries.ts";
-import type { Encoded } from "../encoding/codec.ts";
+import { types } from "node:util";
+import { RingcacheError } from "../../base/errors.ts";
+import { keptAlive } from "../../base/runtime.ts";
+import { described, requireFunction, requireIterable } from "../../config/options.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { jsonSerializer } from "../encoding/serializers.ts";
-import { type CallOptions, checkCall, isOne, timeoutMsOf, unlessAborted } from "../options/calls.ts";
+import { type CallOptions, checkCall } from "../options/calls.ts";
 import { inChunks } from "../requests/chunks.ts";
 import { type Negative, negative, type ReadRules, read } from "../requests/reading.ts";
 import type { Scope } from "../requests/scope.ts";
+import type { Next } from "../updates/update-call.ts";
 import { Updates } from "../updates/updates.ts";
 import { BackedScope } from "./backed-scope.ts";
+import { clear, discardsWith, type ForgetOptions, forget } from "./dropping.ts";
 import { absent, Loader } from "./loader.ts";
-import { type BackedCacheOptions, backedRulesOf, fullNameOf } from "./options.ts";
-import { Saver } from "./saver.ts";
+import {
+  type BackedCacheOptions,
+  type BackedKey,
+  backedRulesOf,
+  fullNameOf,
+  refuseSave,
+  type Table,
+} from "./options.ts";
+import { Writer } from "./writer.ts";
 
 /** Names the `Cache` method that returns a {@link BackedCache}. Shared by all copies of this package. */
 export const backedCacheMethod: unique symbol = Symbol.for("ringcache.backedCache");
 
 const readRules: ReadRules<Negative> = { ifNegative: negative, needsMetadata: true };
 
+/** Results by the text of each key, as it was given. */
+export class BackedResults<V> extends Results<V> {
+  override get(key: BackedKey): V | undefined {
+    return super.get(String(key));
+  }
+
+  override has(key: BackedKey): boolean {
+    return super.has(String(key));
+  }
+}
+
 /**
- * Besides the errors of a `Cache`, a method that loads
- * throws FACTORY_FAILED and FACTORY_TIMEOUT, and a write throws MEMORY_FULL once unsaved entries fill a quarter of `maxMemory`.
+ * Besides the errors of a `Cache`, a method that loads throws FACTORY_FAILED and FACTORY_TIMEOUT. A write throws MEMORY_FULL if
+ * unsaved entries fill a quarter of `maxMemory` until its timeout, and FIELD_INVALID for a value that the serializer would alter.
  */
 export class BackedCache<V = unknown> {
   readonly #scope: BackedScope<V>;
   readonly #loader: Loader<V>;
-  readonly #saver: Saver<V>;
+  /** Undefined without `save`. */
+  readonly #writer: Writer<V> | undefined;
   readonly #updates: Pick<Updates<V>, "update">;
 
   /** @internal Use `backedCache`. */
   constructor(parent: Scope<V>, name: string, options: BackedCacheOptions<V>) {
-    const scope = new BackedScope(parent, fullNameOf(parent.prefix, name));
-    const rules = backedRulesOf(options);
+    const scope = new BackedScope(parent, fullNameOf(parent.prefix, name), backedRulesOf(options));
     this.#scope = scope;
-    this.#loader = new Loader(scope, rules);
-    this.#saver = new Saver(scope, rules);
+    this.#loader = new Loader(scope);
+    this.#writer = scope.rules.isReadOnly ? undefined : new Writer(scope);
     this.#updates = new Updates(scope, {
       load: async (key, call) => {
-        const { storeError } = await this.#within(this.#loader.load([key])[0]!, call);
+        const { storeError } = await scope.within(this.#loader.load([key])[0]!, call);
         if (storeError !== undefined) throw storeError;
       },
-      store: (key, encoded, put, call) => this.#store(key, encoded, put, call),
+      store: (key, encoded, put, call) => this.#writer!.store(key, encoded, put, call),
     });
   }
 
@@ -57,21 +72,28 @@ export class BackedCache<V = unknown> {
    * @example
    * await backed.get("7"); // undefined
    */
-  async get(key: string, call?: CallOptions): Promise<V | undefined> {
+  async get(key: BackedKey, call?: CallOptions): Promise<V | undefined> {
     checkCall(call, "get");
-    const cached = this.#scope.counts.read(await read(this.#scope, key, call, readRules));
+    const scope = this.#scope;
+    const preparing = this.#prepare(false, call);
+    if (preparing !== undefined) await preparing;
+    const name = scope.nameOf(key);
+    const cached = scope.counts.read(await read(scope, name, call, readRules));
     if (cached !== undefined) return cached === negative ? undefined : cached;
-    return (await this.#within(this.#loader.load([key])[0]!, call)).value;
+    return (await scope.within(this.#loader.load([name])[0]!, call)).value;
   }
 
   /** Like `get`, but loads up to 256 keys at once. Keys without a value are omitted. Throws BATCH_FAILED. */
-  async getMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<V>> {
+  async getMany(keys: Iterable<BackedKey>, call?: CallOptions): Promise<BackedResults<V>> {
     requireIterable(keys, "getMany", '["7"]');
     checkCall(call, "getMany");
-    const results = new Results<V>();
+    const preparing = this.#prepare(false, call);
+    if (preparing !== undefined) await preparing;
+    const results = new BackedResults<V>();
     const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
     await inChunks(new Set(keys), { signal: call?.signal }, (chunk) => this.#getChunk(chunk, limit, results));
-    return requireComplete(results, "getMany");
+    requireComplete(results, "getMany");
+    return results;
   }
 
   /**
@@ -81,15 +103,31 @@ export class BackedCache<V = unknown> {
    * await backed.set("7", ["book"]);
    * await backed.get("7"); // ["book"]
    */
-  async set(key: string, value: V, call?: CallOptions): Promise<void> {
+  async set(key: BackedKey, value: V, call?: CallOptions): Promise<void> {
     checkCall(call, "set");
-    await this.#store(key, this.#scope.codec.encode(value), {}, call);
+    const { codec, rules } = this.#scope;
+    const { table } = rules;
+    await this.#write(key, call, (name, writer) => {
+      const encoded = codec.encode(table === undefined ? value : table.merge(name, value));
+      // A row keeps the columns that the value omits, which this process may not even know.
+      const isPartial = table?.hasRows === true;
+      return writer.inSequence(name, !isPartial, async (own) => {
+        const { stored } = await writer.store(name, encoded, isPartial ? { if: "absent" } : {}, call, own);
+        if (stored || !isPartial) return stored;
+        // The caller may have changed its value meanwhile.
+        const columns = codec.decodeRetained(encoded.bytes, name);
+        const next: Next<V> = () => (own.successor === undefined ? columns : undefined);
+        return (await this.#update(name, next, call)) !== undefined;
+      });
+    });
   }
 
   /** Deletes the value. `save` gets a change without one. */
-  async delete(key: string, call?: CallOptions): Promise<void> {
+  async delete(key: BackedKey, call?: CallOptions): Promise<void> {
     checkCall(call, "delete");
-    await this.#store(key, absent, {}, call);
+    await this.#write(key, call, (name, writer) =>
+      writer.inSequence(name, true, async (own) => (await writer.store(name, absent, {}, call, own)).stored),
+    );
   }
 
   /**
@@ -99,12 +137,13 @@ export class BackedCache<V = unknown> {
    * await backed.update("7", (items = []) => [...items, "book"]); // ["book"]
    */
   async update(
-    key: string,
+    key: BackedKey,
     next: (value: V | undefined) => V | undefined | Promise<V | undefined>,
     call?: CallOptions,
   ): Promise<V | undefined> {
     checkCall(call, "update");
-    return await keptAlive(this.#scope.host.runtime, this.#updates.update(key, next, call));
+    requireFunction(next, "the second argument of update");
+    return await this.#write(key, call, (name) => this.#update(name, next, call));
   }
 
   /**
@@ -113,128 +152,135 @@ export class BackedCache<V = unknown> {
    * @example
    * await backed.increment("views", 5); // 5
    */
-  async increment(key: string, by = 1, call?: CallOptions): Promise<number> {
+  async increment(key: BackedKey, by = 1, call?: CallOptions): Promise<number> {
     if (!Number.isSafeInteger(by))
       throw new RingcacheError("FIELD_INVALID", `increment requires a whole number, not ${described(by)}`);
     checkCall(call, "increment");
-    const isJson = this.#scope.codec.serializer === jsonSerializer;
-    const sum = isJson ? await this.#addOnOwner(key, by, call) : undefined;
-    if (sum !== undefined) return sum;
+    const { codec, rules } = this.#scope;
+    if (rules.table?.hasRows === true)
+      throw new RingcacheError("FIELD_INVALID", "increment needs the option column of postgresTable");
+    const storesDigits = codec.serializer === jsonSerializer || rules.table !== undefined;
     const add = (value: unknown = 0): V => {
       const total = (value as number) + by;
       if (Number.isSafeInteger(value) && Number.isSafeInteger(total)) return total as V;
-      const message = `can't add ${by} to ${described(value)}, the value of ${described(key)}: both it and the sum must be safe integers`;
+      const message = `can't add ${by} to ${described(value)}, the value of ${described(String(key))}: both it and the sum must be safe integers`;
       throw new RingcacheError("FIELD_INVALID", message);
     };
-    return (await this.update(key, add, call)) as number;
+    return await this.#write(key, call, async (name, writer) => {
+      const sum = storesDigits ? await writer.add(name, by, call) : undefined;
+      return sum ?? ((await this.#update(name, add, call)) as number);
+    });
   }
 
   /**
    * Drops the cached entry, so that the next read loads it. Call it after changing a row without this cache. Returns false if
    * the entry is unsaved: then it stays, and will overwrite the row.
-   */
-  async forget(key: string, call?: CallOptions): Promise<boolean> {
-    checkCall(call, "forget");
-    return await this.#scope.execute(ofKey(Code.forgetSaved, this.#scope.key(key)), isOne, call);
-  }
-
-  /**
-   * Saves every write that any process had acknowledged before the call. It retries until `timeout`, and then throws
-   * SAVE_FAILED with the last error, or DEADLINE_EXCEEDED.
    *
    * @example
    * await backed.set("7", ["book"]);
+   * await backed.forget("7", { discard: true }); // true
+   */
+  async forget(key: BackedKey, options: ForgetOptions = {}): Promise<boolean> {
+    const discards = discardsWith(options, "forget");
+    const scope = this.#scope;
+    const preparing = this.#prepare(false, options);
+    if (preparing !== undefined) await preparing;
+    return await forget(scope, scope.key(scope.nameOf(key)), discards, options);
+  }
+
+  /** Like `forget`, for all entries of this backed cache. It deletes nothing from the database. */
+  async clear(options: ForgetOptions = {}): Promise<void> {
+    await clear(this.#scope, this.#writer?.saver, discardsWith(options, "clear"), options);
+  }
+
+  /**
+   * Saves every write that any process had acknowledged before the call. With a key, it saves only that, so no other row can make
+   * it fail. It retries until `timeout`, and then throws SAVE_FAILED with the last error, or DEADLINE_EXCEEDED.
+   *
+   * @example
+   * await backed.set("7", ["book"]);
+   * await backed.flush("7");
    * await backed.flush({ timeout: "30s" });
    */
-  async flush(call?: CallOptions): Promise<void> {
-    checkCall(call, "flush");
-    const { handle, runtime } = this.#scope.host;
-    const timeoutMs = call?.timeout === undefined ? handle.requestDeadlineMs : timeoutMsOf(call.timeout);
-    await keptAlive(runtime, this.#scope.joined(call));
-    await this.#within(this.#saver.flush(timeoutMs), call?.signal && { signal: call.signal }, "unknown");
+  async flush(key?: BackedKey | CallOptions, call?: CallOptions): Promise<void> {
+    const isAll = typeof key === "object" || (key === undefined && call === undefined);
+    const limit = isAll ? (key as CallOptions | undefined) : call;
+    checkCall(limit, "flush");
+    const scope = this.#scope;
+    const { saver } = this.#writer ?? refuseSave();
+    const timeoutMs = scope.timeoutMsOf(limit);
+    await keptAlive(scope.host.runtime, scope.joined(limit));
+    if (!isAll) await this.#prepare(true, limit);
+    const saving = isAll ? saver.flush(timeoutMs) : saver.flushKey(scope.nameOf(key!), timeoutMs);
+    await scope.within(saving, limit?.signal && { signal: limit.signal }, "unknown");
+  }
+
+  #prepare(isWrite: boolean, call: CallOptions | undefined): Promise<unknown> | undefined {
+    const preparing = this.#scope.rules.table?.prepare(isWrite);
+    return preparing && this.#scope.within(preparing, call);
+  }
+
+  /** Starts `write` synchronously if it can, so that calls take effect in their order. */
+  #write<T>(
+    key: BackedKey,
+    call: CallOptions | undefined,
+    write: (name: string, writer: Writer<V>) => Promise<T>,
+  ): Promise<T> {
+    const scope = this.#scope;
+    const writer = this.#writer ?? refuseSave();
+    const { table } = scope.rules;
+    if (table === undefined) return write(scope.nameOf(key), writer);
+    const attempt = async (): Promise<T> => await write(scope.nameOf(key), writer);
+    return (this.#prepare(true, call)?.then(attempt) ?? attempt()).catch(async (error) => {
+      // The value may have a column that has just been added.
+      if (error?.code !== "FIELD_INVALID") throw error;
+      await scope.within(table.refresh(), call);
+      return await attempt();
+    });
+  }
+
+  #update(name: string, next: Next<V>, call: CallOptions | undefined): Promise<V | undefined> {
+    const { host, rules } = this.#scope;
+    const merged = rules.table?.hasRows === true ? merging(rules.table, name, next) : next;
+    return keptAlive(host.runtime, this.#updates.update(name, merged, call));
   }
 
   async #getChunk(
-    keys: readonly string[],
+    keys: readonly BackedKey[],
     call: CallOptions | undefined,
     results: Results<V>,
   ): Promise<void> {
-    const reads = await Promise.allSettled(
-      keys.map(async (key) => this.#scope.counts.read(await read(this.#scope, key, call, readRules))),
-    );
-    const missing = keys.filter((_, i) => reads[i]!.status === "fulfilled" && reads[i]!.value === undefined);
-    const loads = this.#loader.load(missing).map(async (load) => (await this.#within(load, call)).value);
-    const loaded = new Map((await Promise.allSettled(loads)).map((outcome, i) => [missing[i]!, outcome]));
-    for (const [i, key] of keys.entries()) {
-      const outcome = loaded.get(key) ?? reads[i]!;
-      if (outcome.status === "rejected") results.errors.set(key, outcome.reason as Error);
-      else if (outcome.value !== undefined && outcome.value !== negative)
-        results.set(key, outcome.value as V);
-    }
-  }
-
-  async #store(name: string, encoded: Encoded, put: Put, call: CallOptions | undefined): Promise<PutResult> {
-    const key = this.#scope.key(name);
-    const options = { if: put.if, turn: put.turn ?? 0, isUnsaved: true } as Put;
-    const writing = this.#scope.store(key, encoded, options, numbersOf, call);
-    return storedOf(await this.#acknowledge(name, key, writing, () => encoded, call));
-  }
-
-  /** Resolves with the result of a write once it may be acknowledged. `encodedOf` returns what it has stored. */
-  async #acknowledge(
-    name: string,
-    key: Buffer,
-    writing: Promise<readonly number[]>,
-    encodedOf: (result: readonly number[]) => Encoded,
-    call: CallOptions | undefined,
-  ): Promise<readonly number[]> {
-    const { unsaved, handle } = this.#scope.host;
-    const { writes } = unsaved;
-    writes.count++;
-    try {
-      const result = await writing;
-      const [stored, , , , notice] = result;
-      if (notice === PutNotice.full) throw fullError(this.#scope.namespace);
-      if (stored === 0) return result;
-      if (notice === PutNotice.saveNow || unsaved.isStopping) {
-        const limit = { ...call, timeout: call?.timeout ?? handle.requestDeadlineMs / 1_000 };
-        await this.#within(this.#saver.saveNow(name, encodedOf(result), storedOf(result)), limit, "unknown");
-      } else this.#saver.written(key);
-      return result;
-    } finally {
-      writes.ended();
-    }
-  }
-
-  /** Increments in one round trip. Undefined if the owner can't: see `addUnsaved`. */
-  async #addOnOwner(name: string, by: number, call: CallOptions | undefined): Promise<number | undefined> {
     const scope = this.#scope;
-    const key = scope.key(name);
-    const writing = scope.execute(operation(Code.addUnsaved, [key], { delta: by }), numbersOf, call);
-    const sumOf = (result: readonly number[]): number | undefined => result[5];
-    return sumOf(
-      await this.#acknowledge(name, key, writing, (result) => scope.codec.encode(sumOf(result) as V), call),
+    const reads = await Promise.allSettled(
+      keys.map(async (key) => {
+        const name = scope.nameOf(key);
+        return { name, value: scope.counts.read(await read(scope, name, call, readRules)) };
+      }),
     );
-  }
-
-  /** Ends the caller's wait, but not the work, which other callers may share. */
-  #within<T>(work: Promise<T>, call: CallOptions | undefined, outcome: Outcome = "none"): Promise<T> {
-    const { runtime } = this.#scope.host;
-    const { signal, timeout } = call ?? {};
-    const timeUp = (): never => {
-      const message = `the database did not answer within the timeout of ${described(timeout)}`;
-      throw new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
-    };
-    const timed = timeout === undefined ? work : raceTimeout(runtime, work, timeoutMsOf(timeout), timeUp);
-    return keptAlive(runtime, signal === undefined ? timed : unlessAborted(timed, signal, outcome));
+    const misses = reads.flatMap((one) =>
+      one.status === "fulfilled" && one.value.value === undefined ? [one.value.name] : [],
+    );
+    const names = [...new Set(misses)];
+    const loads = await Promise.allSettled(this.#loader.load(names).map((load) => scope.within(load, call)));
+    for (const [i, cached] of reads.entries()) {
+      const outcome = (cached.status === "fulfilled" && loads[names.indexOf(cached.value.name)]) || cached;
+      if (outcome.status === "rejected") results.errors.set(String(keys[i]), outcome.reason as Error);
+      else if (outcome.value.value !== undefined && outcome.value.value !== negative)
+        results.set(String(keys[i]), outcome.value.value as V);
+    }
   }
 }
 
-function numbersOf(result: Result): readonly number[] {
-  return result as readonly number[];
-}
-
-function fullError(name: string): RingcacheError {
-  const message = `can't write to "${name}": unsaved entries have reached their limit of ${100 * unsavedShare}% of max memory on a node, because saves are failing or too slow`;
-  return new RingcacheError("MEMORY_FULL", message);
+/** Makes a callback's result keep the columns that it omits. */
+function merging<V>(table: Table<V>, name: string, next: Next<V>): Next<V> {
+  const merge = (before: V | undefined, value: V | undefined): V | undefined =>
+    value === undefined ? undefined : table.merge(name, value, before);
+  // Updates batch the callbacks that aren't async functions.
+  if (types.isAsyncFunction(next)) return async (before) => merge(before, await next(before));
+  return (before) => {
+    const result = next(before) as PromiseLike<V | undefined>;
+    return typeof result?.then === "function"
+      ? result.then((value) => merge(before, value))
+      : merge(before, result as V | undefined);
+  };
 }

@@ -1,19 +1,29 @@
 /** The scope of a backed cache, whose keys no other API can name. */
-import { RingcacheError } from "../../base/errors.ts";
+import { type Outcome, RingcacheError } from "../../base/errors.ts";
+import { keptAlive, raceTimeout } from "../../base/runtime.ts";
+import { described } from "../../config/options.ts";
 import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { backedPrefixOf, prefixBytes } from "../../storage/databases.ts";
+import { Codec } from "../encoding/codec.ts";
 import { requireKey } from "../encoding/keys.ts";
 import type { NearValues } from "../near/near-cache.ts";
+import { type CallOptions, timeoutMsOf, unlessAborted } from "../options/calls.ts";
 import { Scope } from "../requests/scope.ts";
+import { ExactCodec } from "./exact-codec.ts";
+import type { BackedKey, BackedRules } from "./options.ts";
 
 export class BackedScope<V> extends Scope<V> {
-  readonly #keyPrefix: Buffer;
+  readonly rules: BackedRules<V>;
+  readonly keyPrefix: Buffer;
 
   /** `name` includes the parent's namespace. The parent's defaults don't apply. */
-  constructor({ host, codec, policy }: Scope<V>, name: string) {
+  constructor({ host, codec: { options }, policy }: Scope<V>, name: string, rules: BackedRules<V>) {
+    const { table } = rules;
+    const codec = table ? new Codec({ ...options, serializer: table.serializer }) : new ExactCodec(options);
     // The prefix only groups entries in the near cache. That of a namespace ends differently.
     super(host, { codec, policy: { ...policy, evict: true }, prefix: `${name}\0`, namespace: name });
-    this.#keyPrefix = backedPrefixOf(name);
+    this.rules = rules;
+    this.keyPrefix = backedPrefixOf(name);
   }
 
   /** An eventual near cache could return an older value. */
@@ -21,10 +31,34 @@ export class BackedScope<V> extends Scope<V> {
     return this.host.handle.near?.options.isEventual === true ? undefined : super.near;
   }
 
+  /** The key as `load` and `save` get it. Throws KEY_MISSING and KEY_INVALID. */
+  nameOf(key: BackedKey): string {
+    if (typeof key === "number" && !Number.isSafeInteger(key))
+      throw new RingcacheError("KEY_INVALID", "a number as a key must be a safe integer");
+    const text = typeof key === "number" || typeof key === "bigint" ? String(key) : key;
+    return this.rules.table?.keyOf(requireKey(text)) ?? text;
+  }
+
+  /** Ends the caller's wait for the database, but not the work, which other callers may share. */
+  within<T>(work: Promise<T>, call: CallOptions | undefined, outcome: Outcome = "none"): Promise<T> {
+    const { runtime } = this.host;
+    const { signal, timeout } = call ?? {};
+    const timeUp = (): never => {
+      const message = `the database did not answer within the timeout of ${described(timeout)}`;
+      throw new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
+    };
+    const timed = timeout === undefined ? work : raceTimeout(runtime, work, timeoutMsOf(timeout), timeUp);
+    return keptAlive(runtime, signal === undefined ? timed : unlessAborted(timed, signal, outcome));
+  }
+
+  timeoutMsOf(call: CallOptions | undefined): number {
+    return call?.timeout === undefined ? this.host.handle.requestDeadlineMs : timeoutMsOf(call.timeout);
+  }
+
   override key(key: string): Buffer {
-    const sizeBytesMax = prefixBytes + keySizeBytesMax - this.#keyPrefix.length;
+    const sizeBytesMax = prefixBytes + keySizeBytesMax - this.keyPrefix.length;
     const sizeBytes = Buffer.byteLength(requireKey(key));
-    if (sizeBytes <= sizeBytesMax) return Buffer.concat([this.#keyPrefix, Buffer.from(key)]);
+    if (sizeBytes <= sizeBytesMax) return Buffer.concat([this.keyPrefix, Buffer.from(key)]);
     const message = `a key of "${this.namespace}" must be at most ${sizeBytesMax} bytes of UTF-8, not ${sizeBytes}`;
     throw new RingcacheError("KEY_TOO_LONG", message);
   }

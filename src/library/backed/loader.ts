@@ -19,7 +19,6 @@ import {
 import { Flag } from "../../storage/extension.ts";
 import type { Encoded } from "../encoding/codec.ts";
 import type { BackedScope } from "./backed-scope.ts";
-import type { BackedRules } from "./options.ts";
 import { changeOf, messageCharsMax, saveChanges } from "./saving.ts";
 
 const loadMsMax = 10_000;
@@ -40,12 +39,10 @@ type Grant = readonly [name: string, loaded: Loaded];
 
 export class Loader<V> {
   readonly #scope: BackedScope<V>;
-  readonly #rules: BackedRules<V>;
   #calls: number;
 
-  constructor(scope: BackedScope<V>, rules: BackedRules<V>) {
+  constructor(scope: BackedScope<V>) {
     this.#scope = scope;
-    this.#rules = rules;
     this.#calls = Math.floor(scope.host.runtime.random() * 2 ** 40);
   }
 
@@ -112,13 +109,11 @@ export class Loader<V> {
   async #query(grants: readonly Grant[]): Promise<ReadonlyMap<string, V | undefined>> {
     const scope = this.#scope;
     // An unsaved entry from a disk may be newer or older than its row. Saving it lets the database decide.
-    const fromDisk = grants.flatMap(([name, { found }]) =>
-      found === undefined ? [] : [changeOf(scope, name, found, { ...found.version, isStale: false })],
-    );
-    if (fromDisk.length > 0) await saveChanges(scope, this.#rules, await Promise.all(fromDisk));
+    const fromDisk = grants.flatMap(([name, { found }]) => (found ? [changeOf(scope, name, found)] : []));
+    if (fromDisk.length > 0) await saveChanges(scope, await Promise.all(fromDisk));
     const names = new Set(grants.map(([name]) => name));
     try {
-      return checked(await this.#rules.load([...names]), names);
+      return checked(await scope.rules.load([...names]), names);
     } catch (cause) {
       throw new RingcacheError("FACTORY_FAILED", `load of "${scope.namespace}" failed: ${messageOf(cause)}`, {
         cause,
@@ -148,7 +143,7 @@ export class Loader<V> {
     }
     try {
       const { bytes, flags, plainBytes } = (await scope.codec.compress(encoded)) ?? encoded;
-      const put = { flags, plainBytes, token, expiry: this.#rules.expiry, tags: [unrestorableTagBytes] };
+      const put = { flags, plainBytes, token, expiry: scope.rules.expiry, tags: [unrestorableTagBytes] };
       await scope.execute(putOf(key, bytes, put), ignored);
       return { value };
     } catch (storeError) {

@@ -3,6 +3,7 @@ import { AsyncResource } from "node:async_hooks";
 import { RingcacheError } from "../../base/errors.ts";
 import { described, requireFunction, requireOptions } from "../../config/options.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
+import type { Serializer } from "../encoding/serializers.ts";
 import { type Duration, requireDuration } from "../options/durations.ts";
 
 /** A write that the database may not have yet. */
@@ -10,8 +11,32 @@ export interface UnsavedChange<V> {
   readonly key: string;
   /** Absent for a delete. */
   readonly value?: V;
-  /** 25 digits. A later write of the key has a greater version, whether compared as text or as a number. */
+  /** The time of the write, as 25 digits. A later write of the key has a greater version, whether compared as text or as a number. */
   readonly version: string;
+  /** @internal Only for a {@link Table}: the version of a delete that this change has replaced. */
+  readonly deletedVersion?: string;
+}
+
+/** Safe integers and BigInts stand for their digits. */
+export type BackedKey = string | number | bigint;
+
+/** @internal Names the option that holds a {@link Table}. Shared by all copies of this package. */
+export const tableOption: unique symbol = Symbol.for("ringcache.table");
+
+/** @internal What `postgresTable` adds to `load` and `save`. Its `save` resolves with the keys whose rows differ from their values. */
+export interface Table<V> {
+  /** Throws FIELD_INVALID for a value that doesn't fit the table's definition. */
+  readonly serializer: Serializer<V>;
+  /** False if one column is the value. */
+  readonly hasRows: boolean;
+  /** Undefined if the table's definition has been read, which the other members require. */
+  prepare(isWrite: boolean): Promise<unknown> | undefined;
+  /** Reads the definition again. */
+  refresh(): Promise<unknown>;
+  /** The only spelling of the key. Throws KEY_INVALID. */
+  keyOf(key: string): string;
+  /** The row that results from writing `value`. Throws FIELD_INVALID. */
+  merge(key: string, value: V, before?: V): V;
 }
 
 export interface BackedCacheOptions<V> {
@@ -20,15 +45,22 @@ export interface BackedCacheOptions<V> {
   /**
    * Writes up to 500 changes, which have distinct keys and are sorted by key. A change may arrive late or more than once, so it
    * must apply only if its version is greater than that of the row, even a deleted one. It may take up to 30 s.
+   * Without it, the backed cache only reads.
    */
-  save(changes: UnsavedChange<V>[]): unknown;
+  save?(changes: UnsavedChange<V>[]): unknown;
   /** How long a write may wait for others before it is saved, at most 24 h. Default: 1 s. */
   readonly delay?: Duration;
   /** How long an entry stays in the cache after it was loaded or saved. Default: until it is evicted. */
   readonly ttl?: Duration;
+  /** @internal */
+  readonly [tableOption]?: Table<V>;
 }
 
-export interface BackedRules<V> extends Pick<BackedCacheOptions<V>, "load" | "save"> {
+/** @internal */
+export interface BackedRules<V> extends Required<Pick<BackedCacheOptions<V>, "load" | "save">> {
+  /** Its `save` throws. */
+  readonly isReadOnly: boolean;
+  readonly table: Table<V> | undefined;
   readonly delayMs: number;
   /** That of saved entries: see `engine/keyspace/expiry.ts`. */
   readonly expiry: number;
@@ -36,21 +68,30 @@ export interface BackedRules<V> extends Pick<BackedCacheOptions<V>, "load" | "sa
 
 const nameBytesMax = 255;
 
-/** Throws OPTION_INVALID and TTL_INVALID. */
+/** @internal Throws OPTION_INVALID and TTL_INVALID. */
 export function backedRulesOf<V>(options: BackedCacheOptions<V>): BackedRules<V> {
   requireOptions(options, ["load", "save", "delay", "ttl"], "backedCache", "{ load, save }");
   requireFunction(options.load, "load");
-  requireFunction(options.save, "save");
-  const { delay = 1, ttl = 0 } = options;
+  const { save = refuseSave, delay = 1, ttl = 0 } = options;
+  requireFunction(save, "save");
   const ttlMs = requireDuration(ttl, "ttl", { code: "TTL_INVALID" });
   // Both work for many callers, so they must not join the transaction that one caller keeps in its async context.
   const context = new AsyncResource("ringcache.backedCache");
   return {
     load: (keys) => context.runInAsyncScope(options.load, options, keys),
-    save: (changes) => context.runInAsyncScope(options.save, options, changes),
+    save: (changes) => context.runInAsyncScope(save, options, changes),
+    isReadOnly: save === refuseSave,
+    table: options[tableOption],
     delayMs: Math.max(requireDuration(delay, "delay", { maxMs: 86_400_000 }), 1),
     expiry: ttlMs === 0 ? 0 : fromNow(ttlMs),
   };
+}
+
+export function refuseSave(): never {
+  throw new RingcacheError(
+    "OPTION_INVALID",
+    "this backed cache only reads, because it was defined without save",
+  );
 }
 
 /** The name after the prefix of its namespace. Throws OPTION_INVALID. */

@@ -2,48 +2,79 @@
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { raceTimeout } from "../../base/runtime.ts";
 import { described } from "../../config/options.ts";
-import { type Found, isNegative, type Version } from "../../engine/operations/types/entries.ts";
+import { Code, ofKey } from "../../engine/keyspace/operation.ts";
+import { markSavedOf, type UnsavedWrite } from "../../engine/operations/backed.ts";
+import { isNegative, type Version } from "../../engine/operations/types/entries.ts";
+import { tokenAtTime } from "../../ring/partition-map/tokens.ts";
 import { spanOf } from "../../storage/span.ts";
 import { versionText } from "../encoding/versions.ts";
-import type { Scope } from "../requests/scope.ts";
-import type { BackedRules, UnsavedChange } from "./options.ts";
+import { send } from "../requests/send.ts";
+import type { BackedScope } from "./backed-scope.ts";
+import type { UnsavedChange } from "./options.ts";
 
-const saveMsMax = 30_000;
+export const saveMsMax = 30_000;
 /** The limit on an error's text in a message to an owner. */
 export const messageCharsMax = 500;
 
-export type StoredValue = Pick<Found, "value" | "flags" | "plainBytes">;
-
-/** Rejects if the value can't be decoded. */
+/** Rejects if the value can't be decoded. An entry from below feature level 10 has no write time, and keeps its own version. */
 export async function changeOf<V>(
-  { codec }: Scope<V>,
+  { codec, rules: { table } }: BackedScope<V>,
   key: string,
-  stored: StoredValue,
-  written: Version,
+  write: UnsavedWrite,
 ): Promise<UnsavedChange<V>> {
-  const version = versionText(written);
-  if (isNegative(stored)) return { key, version };
-  return { key, value: codec.decode(spanOf(await codec.unpack(stored)), key), version };
+  const [writtenUs = 0, deletedUs = 0] = write.times ?? [];
+  const version =
+    writtenUs === 0 ? versionText({ ...write.version, isStale: false }) : tokenAtTime(writtenUs);
+  if (isNegative(write)) return { key, version };
+  await table?.prepare(false);
+  const value = codec.decode(spanOf(await codec.unpack(write)), key);
+  return { key, value, version, ...(table && deletedUs > 0 && { deletedVersion: tokenAtTime(deletedUs) }) };
 }
 
-/** Rejects with SAVE_FAILED. The order of the keys keeps concurrent saves from deadlocking in the database. */
+/**
+ * Resolves with the keys that must be loaded again, and rejects with SAVE_FAILED. The order of the keys keeps concurrent
+ * saves from deadlocking in the database.
+ */
 export async function saveChanges<V>(
-  scope: Scope<V>,
-  { save }: BackedRules<V>,
+  scope: BackedScope<V>,
   changes: readonly UnsavedChange<V>[],
-): Promise<void> {
+): Promise<ReadonlySet<string>> {
+  const { save, table } = scope.rules;
   try {
     const saving = Promise.resolve(save(changes.toSorted((a, b) => (a.key < b.key ? -1 : 1))));
-    await raceTimeout(scope.host.runtime, saving, saveMsMax, () => {
+    const result = await raceTimeout(scope.host.runtime, saving, saveMsMax, () => {
       throw new Error(`it took over ${saveMsMax / 1_000} s`);
     });
+    return table !== undefined && result instanceof Set ? result : new Set();
   } catch (cause) {
     throw saveError(scope, changes.length === 1 ? changes[0]!.key : undefined, cause);
   }
 }
 
+/** Never rejects: if it fails, the entry is only saved once more. With `isOutdated`, the entry is then dropped. */
+export async function markSaved<V>(
+  { host, rules }: BackedScope<V>,
+  key: Buffer,
+  version: Version,
+  isOutdated: boolean,
+): Promise<void> {
+  try {
+    await send(host, markSavedOf(key, version, rules.expiry), ignored);
+    if (isOutdated) await send(host, ofKey(Code.forgetSaved, key), ignored);
+  } catch {}
+}
+
+/** Saves one committed write. Rejects with SAVE_FAILED. */
+export async function saveWrite<V>(scope: BackedScope<V>, name: string, write: UnsavedWrite): Promise<void> {
+  const change = await changeOf(scope, name, write).catch((cause) => {
+    throw saveError(scope, name, cause);
+  });
+  const outdated = await saveChanges(scope, [change]);
+  await markSaved(scope, scope.key(name), write.version, outdated.has(name));
+}
+
 export function saveError(
-  { namespace }: Scope<unknown>,
+  { namespace }: { readonly namespace: string },
   key: string | undefined,
   cause: unknown,
 ): RingcacheError {
@@ -56,3 +87,5 @@ export function saveError(
 export function reasonOf(cause: unknown): string {
   return (messageOf(cause) || String((cause as { code?: unknown }).code)).slice(0, messageCharsMax);
 }
+
+function ignored(): void {}

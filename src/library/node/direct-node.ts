@@ -96,7 +96,7 @@ export class DirectNode implements NodeHandle {
   }
 
   get facts(): NodeFacts {
-    const { ring, nodeId, sharesWindow, slowLog } = this.node;
+    const { ring, nodeId, sharesWindow, isLast, slowLog } = this.node;
     return {
       nodeId,
       clusterName: ring.config.platform,
@@ -104,9 +104,15 @@ export class DirectNode implements NodeHandle {
       partitionCount: ring.config.partitions,
       featureLevel: ring.featureLevel,
       sharesWindow,
+      isLast,
+      drainTimeoutMs: ring.config.drainTimeoutMs,
       slowLogThresholdMs: slowLog.thresholdMs,
       stranded: ring.stranded,
     };
+  }
+
+  get loss(): RingcacheError | undefined {
+    return this.#started?.node.loss;
   }
 
   get nodeCount(): number {

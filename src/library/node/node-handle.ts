@@ -2,6 +2,7 @@
  * The boundary between the library and its node. `DirectNode` calls a node on the application's thread, and
  * `ThreadNode` exchanges messages with one on its own thread.
  */
+import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import type { CacheNode } from "../../node/node.ts";
@@ -30,6 +31,9 @@ export interface NodeFacts {
   readonly featureLevel: number;
   /** See `sharesWindow` in `node/partition-host/window-handover.ts`. */
   readonly sharesWindow: boolean;
+  /** See `CacheNode.isLast`. */
+  readonly isLast: boolean;
+  readonly drainTimeoutMs: number;
   /** Infinity if the slow log is disabled. */
   readonly slowLogThresholdMs: number;
   readonly stranded?: StrandedNode | undefined;
@@ -66,6 +70,8 @@ export interface NodeHandle extends HandoverProgress {
   readonly ownReads: LocalReads | undefined;
   readonly near: NearCache | undefined;
   readonly spans: Spans | undefined;
+  /** See `CacheNode.loss`. Valid only while the process exits. */
+  readonly loss: RingcacheError | undefined;
 
   /**
    * Like `CacheNode.execute`, but waits for the node to join, and names the node as the holder of a load. `isOptional`

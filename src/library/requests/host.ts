@@ -186,7 +186,19 @@ export class Host {
    */
   followExit(finish?: ExitHandler): void {
     this.#unfollowExit?.();
-    this.#unfollowExit = onProcessExit(withLostWriteReport(this, finish));
+    const report = withLostWriteReport(this, finish);
+    this.#unfollowExit = onProcessExit((step, timeoutMs) => {
+      report(step, timeoutMs);
+      if (step === "leave") this.unsaved.reportExit();
+    });
+  }
+
+  /** Makes every ending of the process save the entries of backed caches, or report that it hasn't. */
+  saveBeforeExit(): void {
+    if (this.#closing !== undefined || !this.unsaved.followProcess()) return;
+    // A shared node follows the signals once it has started.
+    if (!this.isShared) this.closeOnSignals();
+    if (this.#unfollowExit === undefined) this.followExit();
   }
 
   /** Sends the deferred touches and rate-limit reports now. Later ones are no longer deferred. */
@@ -226,6 +238,8 @@ export class Host {
     if (this.#compressing.size > 0) await Promise.all(this.#compressing.values());
     try {
       await this.handle.leave();
+    } catch (error) {
+      throw this.unsaved.reported(error);
     } finally {
       this.#signals?.close();
       this.#unfollowExit?.();

@@ -176,6 +176,11 @@ export class MemoryPressure {
     return unsavedBytes === 0 || unsavedBytes + sizeBytes <= limitBytes * unsavedShare;
   }
 
+  get isUnsavedFilling(): boolean {
+    const { unsavedBytes, limitBytes } = this.#options.stores.memory;
+    return unsavedBytes >= (limitBytes * unsavedShare) / 2;
+  }
+
   #isUnsavedFull(): boolean {
     const { unsavedBytes, limitBytes } = this.#options.stores.memory;
     return unsavedBytes >= limitBytes * unsavedShare;

@@ -23,7 +23,7 @@ import {
 } from "../../ring/partition-map/partition-map.ts";
 import type { Position } from "../../ring/partition-map/position.ts";
 import { isOnStandby } from "../../ring/partition-map/standby.ts";
-import { tokenBaseOf } from "../../ring/partition-map/tokens.ts";
+import { tokenBaseOf, writeTimeMsOf } from "../../ring/partition-map/tokens.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
@@ -170,6 +170,11 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       tokenBase: () => tokenBaseOf(ring.map),
       hasUnsavedRoom: (partition, sizeBytes) =>
         this.#pressure.hasUnsavedRoom(partitions.get(partition), sizeBytes),
+      isUnsavedFilling: () => this.#pressure.isUnsavedFilling,
+      nextWriteUs: (afterUs) =>
+        hasLevel10(ring.featureLevel)
+          ? stores.memory.writeClock.next(writeTimeMsOf(ring.map, ring.fastestWallMs), afterUs)
+          : 0,
       hasLevel10: () => hasLevel10(ring.featureLevel),
       mayLoseEntries: () => mayLoseEntries(ring.map),
       isMemoryFull: (owned) => this.#pressure.isFull(owned),
@@ -520,7 +525,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   }
 
   #transfer(owned: OwnedPartition, stream: ReplicaStream): TransferOptions {
-    const { ring, runtime } = this.#options;
+    const { ring, runtime, stores } = this.#options;
     const link = this.#links.get(stream.to.incarnation)!;
     return {
       peers: ring.peers,
@@ -530,6 +535,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       link,
       scheduler: this.#scheduler,
       traffic: this.traffic,
+      writeClock: stores.memory.writeClock,
     };
   }
 

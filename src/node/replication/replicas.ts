@@ -406,11 +406,12 @@ export class Replicas {
   #begin(
     { partition, since, session }: TransferMessage,
     from: string,
-    { lsn, nowMs, clockOffsetMs: ownerOffsetMs }: Begin,
+    { lsn, nowMs, clockOffsetMs: ownerOffsetMs, latestWriteUs = 0 }: Begin,
     store: PartitionStore,
     history: History | undefined,
   ): void {
     const { stores, runtime } = this.#options;
+    stores.memory.writeClock.observe(latestWriteUs);
     const dedupRecords = new DedupRecords(stores.answers);
     // The owner has the same invalidations. It has either removed their entries already, or sends them again.
     store.invalidations.clear();

@@ -130,16 +130,20 @@ export interface Begin {
   readonly nowMs: number;
   /** How far the partition's clock is ahead of the owner's wall clock. */
   readonly clockOffsetMs: number;
+  /** That of the owner's `WriteClock`, because evicted entries no longer show it. Only from feature level 10 on. */
+  readonly latestWriteUs?: number | undefined;
 }
 
-export function encodeBegin({ lsn, seed, nowMs, entries, clockOffsetMs, replicationId = "" }: Begin): Buffer {
+export function encodeBegin(begin: Begin): Buffer {
+  const { lsn, seed, nowMs, entries, clockOffsetMs, replicationId = "", latestWriteUs } = begin;
   const numbers = Buffer.allocUnsafe(numberBytes + timeBytes);
   const more = Buffer.allocUnsafe(numberBytes + timeBytes);
   more.writeUIntBE(entries, 0, numberBytes);
   more.writeDoubleBE(clockOffsetMs, numberBytes);
   numbers.writeUIntBE(lsn, 0, numberBytes);
   numbers.writeDoubleBE(nowMs, numberBytes);
-  return Buffer.concat([numbers, encodeSeed(seed), more, Buffer.from(replicationId, "latin1")]);
+  const text = latestWriteUs ? `${replicationId}\0${latestWriteUs}` : replicationId;
+  return Buffer.concat([numbers, encodeSeed(seed), more, Buffer.from(text, "latin1")]);
 }
 
 /** Throws a RangeError if it is too short. */
@@ -151,8 +155,9 @@ export function decodeBegin(body: Buffer): Begin {
   const at = seedFrom + seedBytes;
   const entries = body.readUIntBE(at, numberBytes);
   const clockOffsetMs = body.readDoubleBE(at + numberBytes);
-  const replicationId = body.toString("latin1", at + numberBytes + timeBytes);
-  return { lsn, seed, nowMs, entries, clockOffsetMs, ...(replicationId !== "" && { replicationId }) };
+  const [replicationId, time] = body.toString("latin1", at + numberBytes + timeBytes).split("\0");
+  const optional = { ...(replicationId && { replicationId }), ...(time && { latestWriteUs: Number(time) }) };
+  return { lsn, seed, nowMs, entries, clockOffsetMs, ...optional };
 }
 
 interface WireAncestry {

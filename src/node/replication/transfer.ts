@@ -60,6 +60,7 @@ export interface TransferOptions {
   readonly owned: OwnedPartition;
   readonly stream: ReplicaStream;
   readonly link: ReplicaLink;
+  readonly writeClock?: { readonly latestUs: number };
   /** Shared by all of this node's syncs. */
   readonly scheduler: SyncScheduler;
   readonly traffic: SyncTraffic;
@@ -110,6 +111,7 @@ async function runSync(options: TransferOptions): Promise<void> {
     clockOffsetMs,
     entries: store.size,
     replicationId: history?.replicationId,
+    latestWriteUs: options.writeClock?.latestUs,
   });
   snapshot.send(removed === undefined ? TransferStage.begin : TransferStage.beginDelta, begin);
   // From this tick on, every write is also sent to the member, after the messages sent before it.

@@ -7,7 +7,7 @@ import { type Effect, EffectKind } from "../../engine/keyspace/effects.ts";
 import { isReserved } from "../../engine/keyspace/fragments.ts";
 import { isBackedKey, prefixOf } from "../../storage/databases.ts";
 import { decodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
-import type { Key } from "../../storage/span.ts";
+import { type Key, spanOf } from "../../storage/span.ts";
 import type { Follower } from "../partition/followers/follower.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { OneWrite } from "../protocol/write-wire.ts";
@@ -145,7 +145,7 @@ export class ChangeFollower implements Follower {
   #invalidated(encoded: Buffer): void {
     const kind = invalidations[encoded[0]!];
     // Other kinds only clean up earlier invalidations, and affect no entry.
-    if (kind === undefined) return;
+    if (kind === undefined || isBackedKey(spanOf(decodeInvalidation(encoded).name))) return;
     this.#add(kind, kind === ChangeKind.gap ? "" : subjectOf(encoded));
     const before = this.#ended;
     this.#ended = new Map();

@@ -16,6 +16,8 @@ const measurementTtlMs = 60_000;
 interface Measurement {
   /** How far the peer's clock is ahead of this node's; negative if it is behind. */
   readonly aheadMs: number;
+  /** The reported time minus the monotonic clock at its arrival. */
+  readonly offsetMs: number;
   readonly errorMs: number;
   readonly atMs: number;
 }
@@ -26,6 +28,10 @@ export class Clocks {
   /** The best recent measurement of each member's clock, by ID. */
   readonly #measured = new Map<string, Measurement>();
   #skewed: string[] = [];
+  /** Added to the monotonic clock, it gives a lower bound of the fastest member's wall clock. */
+  #fastestOffsetMs = Number.NEGATIVE_INFINITY;
+  /** The fastest clock's time when a measurement was last dropped. */
+  #departedMs = 0;
 
   constructor(runtime: Runtime, log: Log) {
     this.#runtime = runtime;
@@ -45,14 +51,24 @@ export class Clocks {
       // One of the clocks was set meanwhile.
       Math.abs(aheadMs - known.aheadMs) > errorMs + known.errorMs;
     if (!isBetter) return;
-    this.#measured.set(id, { aheadMs, errorMs, atMs });
-    this.#logSkew();
+    this.#measured.set(id, { aheadMs, errorMs, atMs, offsetMs: wallMs - atMs });
+    this.#changed();
   }
 
   /** Drops the measurements of the members that aren't in `ids`. */
   retain(ids: ReadonlySet<string>): void {
-    for (const id of this.#measured.keys()) if (!ids.has(id)) this.#measured.delete(id);
-    this.#logSkew();
+    for (const id of this.#measured.keys()) {
+      if (ids.has(id)) continue;
+      this.#departedMs = this.fastestWallMs;
+      this.#measured.delete(id);
+    }
+    this.#changed();
+  }
+
+  /** The latest time that a member's wall clock is known to have reached, including this node's and those that have gone. */
+  get fastestWallMs(): number {
+    const runtime = this.#runtime;
+    return Math.max(runtime.wallMs(), runtime.monotonicMs() + this.#fastestOffsetMs, this.#departedMs);
   }
 
   /** Returns undefined if the member hasn't been measured yet. */
@@ -72,6 +88,13 @@ export class Clocks {
       const seconds = Math.abs(aheadMs / 1_000).toFixed(1);
       return `the clock of ${id} is ${seconds} s ${aheadMs > 0 ? "ahead of" : "behind"} that of ${self}`;
     });
+  }
+
+  #changed(): void {
+    this.#fastestOffsetMs = Number.NEGATIVE_INFINITY;
+    for (const { offsetMs } of this.#measured.values())
+      this.#fastestOffsetMs = Math.max(this.#fastestOffsetMs, offsetMs);
+    this.#logSkew();
   }
 
   #logSkew(): void {

@@ -26,6 +26,23 @@ export function tokenBaseAt(wallMs: number): number {
   return Math.min(Math.max(Math.floor(wallMs / msPerEpoch), clockMin), clockMax);
 }
 
+/**
+ * The time for a write of a backed cache, whose version {@link tokenAtTime} gives. If the founder's clock was ahead, the time is
+ * raised above the map's token epochs, which were the versions below feature level 10.
+ */
+export function writeTimeMsOf(map: PartitionMap, wallMs: number): number {
+  const epochMs = (tokenBaseOf(map) + map.epoch + 1) * msPerEpoch;
+  // The first epochs of a cluster follow each other faster than the clock.
+  const nowMs = epochMs > wallMs + 1_000 ? epochMs : Math.floor(wallMs);
+  return Math.min(Math.max(nowMs, clockMin * msPerEpoch), clockMax * msPerEpoch);
+}
+
+/** A time in microseconds since 1970, on the scale of tokens. It exceeds the tokens of the clusters that were founded earlier. */
+export function tokenAtTime(timeUs: number): string {
+  const usPerEpoch = 1_000 * msPerEpoch;
+  return tokenOf(Math.floor(timeUs / usPerEpoch), (timeUs % usPerEpoch) * (countsPerEpoch / usPerEpoch));
+}
+
 /** Raises the map's base to at least `tokenBase`. */
 export function withTokenBase(map: PartitionMap, tokenBase: number): PartitionMap {
   return tokenBase > tokenBaseOf(map) ? { ...map, tokenBase } : map;

@@ -4,15 +4,23 @@
  */
 
 /** The heap memory of a listed entry, apart from its key. */
-const listingBytes = 160;
+const listingBytes = 184;
 
 export interface Listing {
   /** Rises in the order in which entries became unsaved. A further write keeps it, so no entry escapes a flush. */
   readonly order: number;
+  /** The write time with which the entry became unsaved. It orders the entries of different partitions. */
+  readonly firstUs: number;
   /** The time of the first unsaved write. Like the next two, on the partition's clock. */
   sinceMs: number;
   claimedAtMs: number;
   claimedUntilMs: number;
+}
+
+/** These fields of an entry's extension. */
+interface Times {
+  readonly storedAtMs: number;
+  readonly writtenUs: number;
 }
 
 export interface SaveError {
@@ -38,8 +46,9 @@ export class UnsavedList {
     return oldestMs;
   }
 
-  add(key: string, order: number, sinceMs: number): void {
-    this.listings.set(key, { order, sinceMs, claimedAtMs: sinceMs, claimedUntilMs: 0 });
+  add(key: string, order: number, { storedAtMs: sinceMs, writtenUs }: Times): void {
+    const firstUs = writtenUs || 1_000 * sinceMs;
+    this.listings.set(key, { order, firstUs, sinceMs, claimedAtMs: sinceMs, claimedUntilMs: 0 });
     if (sinceMs < (this.#oldestMs ?? 0)) this.#oldestMs = sinceMs;
   }
 
@@ -71,11 +80,13 @@ export class UnsavedIndex {
     this.#memory = memory;
   }
 
-  add(name: string, key: string, recordBytes: number, sinceMs: number): void {
+  add(name: string, key: string, recordBytes: number, times: Times): void {
     const list = this.lists.get(name) ?? new UnsavedList();
     this.lists.set(name, list);
     const isNew = !list.listings.has(key);
-    if (isNew) list.add(key, ++this.lastOrder, sinceMs);
+    if (isNew) list.add(key, ++this.lastOrder, times);
+    // The write may have corrected the entry, so it needn't wait for the next retry.
+    else if (list.errors.delete(key)) list.listings.get(key)!.claimedUntilMs = 0;
     this.#count(list, recordBytes, isNew ? listingBytes + key.length : 0);
   }
 

@@ -32,21 +32,37 @@ export const backed = {
     },
   ],
   /** An unsaved entry from a disk is saved under a new version. */
-  renewVersionFromDisk: [{ file: operations, code: "entry.extension.writtenSince", becomes: "space.born" }],
+  renewVersionFromDisk: [
+    {
+      file: "engine/operations/types/entries.ts",
+      code: "[writtenUs, deletedUs]",
+      becomes: "[isStale ? space.host.nextWriteUs(0) : writtenUs, deletedUs]",
+    },
+  ],
+  /** A write's time is that of its owner's wall clock, even if the node has seen a later one. */
+  trustWallClock: [
+    { file: "storage/backed/write-clock.ts", code: "this.latestUs + 1, afterUs + 1", becomes: "0" },
+  ],
   /** An unsaved entry from a disk is replaced by its row without being saved. */
   loadOverUnsaved: [{ file: "library/backed/loader.ts", code: "fromDisk.length > 0", becomes: "false" }],
   /** Nobody saves the entries of a writer that has died or failed. */
-  ignoreOverdue: [{ file: "library/backed/saver.ts", code: "overdue.length === 0", becomes: "true" }],
+  ignoreOverdue: [{ file: "library/backed/saver.ts", code: "overdue.length > 0", becomes: "false" }],
   /** A failing batch is not split, so one bad row holds up the others. */
-  keepFailingBatch: [{ file: "library/backed/save-pass.ts", code: "batch.length === 1", becomes: "true" }],
+  keepFailingBatch: [
+    { file: "library/backed/save-pass.ts", code: "batch.length === 1 ||", becomes: "true ||" },
+  ],
   /** A process stops without a flush. */
   stopWithoutFlush: [
-    { file: "library/lifecycle/unsaved-writes.ts", code: "this.savers.size === 0", becomes: "true" },
+    {
+      file: "library/lifecycle/unsaved-writes.ts",
+      code: "if (this.savers.size === 0) return undefined",
+      becomes: "return undefined",
+    },
   ],
   /** A stopping process acknowledges a write before it is saved. */
   stopWritingBehind: [
     {
-      file: "library/backed/backed-cache.ts",
+      file: "library/backed/writer.ts",
       code: "notice === PutNotice.saveNow || unsaved.isStopping",
       becomes: "false",
     },

@@ -156,6 +156,7 @@ const bugs: Record<Bug, Found> = {
   flushSkipsClaimed: { profile: "backed", seeds: 10 },
   trustUnsavedFromDisk: { profile: "backed", seeds: 100, first: 3 },
   renewVersionFromDisk: { profile: "backed", seeds: 300, first: 138 },
+  trustWallClock: { profile: "backed", seeds: 10 },
   loadOverUnsaved: { profile: "backed", seeds: 100, first: 18 },
   ignoreOverdue: { profile: "backed", seeds: 100, first: 21 },
   keepFailingBatch: { profile: "backed", seeds: 20, first: 6 },

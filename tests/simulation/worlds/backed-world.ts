@@ -31,6 +31,8 @@ export class BackedWorld {
   readonly #caches = new WeakMap<ClusterNode, BackedCache<number>>();
   readonly #violations: string[] = [];
   readonly #tracks: Track[] = [];
+  /** A new cluster's versions rise only if its clocks aren't behind, so such a world keeps its coordination store. */
+  readonly #hasSkew: boolean;
   #isWorking = false;
   /** Rises when writes may have been lost with all their copies. */
   #losses = 0;
@@ -40,9 +42,11 @@ export class BackedWorld {
     this.sim = new Simulation(seed);
     const random = this.sim.random.fork();
     this.#random = random;
+    this.#hasSkew = seed % 4 === 1;
     this.#database = new SimDatabase(this.sim, (what) => this.#violations.push(what));
     this.#cluster = new Cluster(this.sim, {
-      ...{ partitions: 8, backups: 1, zones: [], eviction: "s3-fifo", wallSkewMs: 0 },
+      ...{ partitions: 8, backups: 1, zones: [], eviction: "s3-fifo" },
+      ...(!this.#hasSkew && { wallSkewMs: 0 }),
       memoryBytes: random.pick([2 ** 19, 2 ** 24]),
       near: random.pick(["linearizable", "eventual", undefined] as const),
       threads: random.chance(0.3),
@@ -133,15 +137,16 @@ export class BackedWorld {
           await this.#replenish();
         }
       },
-      ...(disks === undefined && {
-        stopAll: async () => {
-          await sim.settle(stop(cluster.clientNodes[0]!), timeoutMs);
-          await sim.settle(Promise.all(cluster.up.map(stop)), timeoutMs);
-          cluster.store.wipe();
-          // A write that was read but not acknowledged may have ended with its process.
-          this.#loseAll((track) => track.acknowledged);
-        },
-      }),
+      ...(disks === undefined &&
+        !this.#hasSkew && {
+          stopAll: async () => {
+            await sim.settle(stop(cluster.clientNodes[0]!), timeoutMs);
+            await sim.settle(Promise.all(cluster.up.map(stop)), timeoutMs);
+            cluster.store.wipe();
+            // A write that was read but not acknowledged may have ended with its process.
+            this.#loseAll((track) => track.acknowledged);
+          },
+        }),
       ...(disks && {
         killAll: () => {
           for (const node of this.#running) cluster.kill(node);

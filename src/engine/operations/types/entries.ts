@@ -72,7 +72,7 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
   readonly isCounter?: boolean;
   /** For an update: the ticket of its turn, or 0 without one. See `engine/operations/turns.ts`. */
   readonly turn?: number | undefined;
-  /** For a write of a backed cache, which also needs `turn`. See `engine/operations/backed.ts`. */
+  /** For a write of a backed cache, which also needs `turn`. Its `expiry` is a write time that this one must exceed. See `engine/operations/backed.ts`. */
   readonly isUnsaved?: boolean;
 }
 
@@ -347,6 +347,8 @@ export interface Found {
   readonly place?: number | undefined;
   /** Follows `place` in a result that a node's thread passes to its application: see `library/thread/application/validity-table.ts`. */
   readonly stamp?: readonly number[] | undefined;
+  /** Those of an unsaved entry, unless it is read for a near cache. */
+  readonly times?: readonly [writtenUs: number, deletedUs: number] | undefined;
 }
 
 /** Whether the entry is a cached miss. */
@@ -405,7 +407,7 @@ export function resultOf(
   value: Uint8Array = entry.stored,
 ): Result {
   const { extension, endsAtMs, expiresAtMs, writtenAt, isStale } = entry;
-  const { storedAtMs, staleMs, idleMs, plainBytes, tags } = extension;
+  const { storedAtMs, staleMs, idleMs, plainBytes, tags, writtenUs, deletedUs } = extension;
   return [
     spanOf(value),
     (entry.flags & (givenFlags | Flag.exempt)) >>> 0,
@@ -420,7 +422,7 @@ export function resultOf(
     ttlMsAt(idleMs === 0 ? expiresAtMs : extension.endsAtMs, space.nowMs),
     idleMs,
     staleMs,
-    ...(place < 0 ? [] : [place]),
+    ...(place >= 0 ? [place] : writtenUs === 0 ? [] : [null, null, [writtenUs, deletedUs]]),
   ];
 }
 
@@ -449,19 +451,21 @@ export function foundOf(result: Result): Found | undefined {
     lifeMs,
     idleMs,
     staleMs,
-    place: fields[placeIndex],
-    stamp: fields[13],
+    place: fields[placeIndex] ?? undefined,
+    stamp: fields[13] ?? undefined,
+    times: fields[14],
   };
 }
 
 const placeIndex = 12;
 type Seven = readonly [number, number, number, number, number, number, number];
-type FoundResult = readonly [Span, ...Seven, readonly Span[], number, number, number, number?, number[]?];
+type Optional = readonly [place?: number | null, stamp?: number[] | null, times?: [number, number]];
+type FoundResult = readonly [Span, ...Seven, readonly Span[], number, number, number, ...Optional];
 
 /** Adds {@link Found.stamp} to a result of {@link find} that has a `place`, unless `stampOf` returns undefined. */
 export function withStamp(result: Result, stampOf: (place: number) => readonly number[] | undefined): Result {
-  const place = Array.isArray(result) ? (result[placeIndex] as number | undefined) : undefined;
-  const stamp = place === undefined ? undefined : stampOf(place);
+  const place = Array.isArray(result) ? result[placeIndex] : undefined;
+  const stamp = typeof place === "number" ? stampOf(place) : undefined;
   return stamp === undefined ? result : [...(result as readonly Result[]), stamp];
 }
 

@@ -69,6 +69,7 @@ export class ThreadNode implements NodeHandle {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly requestDeadlineMs: number;
+  loss: RingcacheError | undefined;
   readonly namespaces: Namespaces = new Namespaces();
   readonly writes: UnconfirmedWrites = new UnconfirmedWrites();
   readonly ownReads: undefined;
@@ -113,6 +114,8 @@ export class ThreadNode implements NodeHandle {
       partitionCount: config.partitions,
       featureLevel: 0,
       sharesWindow: false,
+      isLast: false,
+      drainTimeoutMs: 0,
       slowLogThresholdMs: Number.POSITIVE_INFINITY,
     };
     const tracker = new ThreadTracker(runtime, () => this.#recordUsage());
@@ -313,6 +316,9 @@ export class ThreadNode implements NodeHandle {
           .queryCaches()
           .then((statuses) => thread.post({ type: "queryCaches", statuses }))
           .catch(ignored);
+        break;
+      case "lost":
+        this.loss = errorOf(event.error);
         break;
       case "stalled":
         this.isStalled = event.isStalled;

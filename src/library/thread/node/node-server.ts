@@ -241,7 +241,9 @@ export class NodeServer {
   async #exit(step: ExitStep): Promise<void> {
     this.#requests.window.lift("exiting");
     const work = step === "drain" ? this.#drainAtExit() : this.#leave();
-    await Promise.race([work, this.#whenStalled()]).catch(() => {});
+    await Promise.race([work, this.#whenStalled()]).catch((error) => {
+      if (error?.code === "SAVE_FAILED") this.#requests.post({ type: "lost", error: sentErrorOf(error) });
+    });
     // The application counts a write without a result as lost.
     this.#requests.flush();
     markExitStepDone(this.#flags, step);

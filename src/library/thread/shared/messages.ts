@@ -102,6 +102,8 @@ export type FromNode =
     }
   | { readonly type: "facts"; readonly facts: NodeFacts; readonly nodeCount: number }
   | { readonly type: "queryCachesWanted" }
+  /** The node has left with unsaved entries while the process exits. */
+  | { readonly type: "lost"; readonly error: SentError }
   | { readonly type: "stalled"; readonly isStalled: boolean }
   /** Precedes the result of the operation with this ID. */
   | { readonly type: "clientSpan"; readonly id: number; readonly span: SpanRecord }
