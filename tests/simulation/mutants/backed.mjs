@@ -41,7 +41,11 @@ export const backed = {
   ],
   /** A write's time is that of its owner's wall clock, even if the node has seen a later one. */
   trustWallClock: [
-    { file: "storage/backed/write-clock.ts", code: "this.latestUs + 1, afterUs + 1", becomes: "0" },
+    {
+      file: "storage/backed/write-clock.ts",
+      code: "Math.max(1_000 * wallMs, this.latestUs + 1, afterUs + 1)",
+      becomes: "Math.floor(1_000 * wallMs)",
+    },
   ],
   /** An unsaved entry from a disk is replaced by its row without being saved. */
   loadOverUnsaved: [{ file: "library/backed/loader.ts", code: "fromDisk.length > 0", becomes: "false" }],
@@ -49,14 +53,18 @@ export const backed = {
   ignoreOverdue: [{ file: "library/backed/saver.ts", code: "overdue.length > 0", becomes: "false" }],
   /** A failing batch is not split, so one bad row holds up the others. */
   keepFailingBatch: [
-    { file: "library/backed/save-pass.ts", code: "batch.length === 1 ||", becomes: "true ||" },
+    {
+      file: "library/backed/save-pass.ts",
+      code: "batch.length === 1 || (this.savedAtMs === 0 && !(await this.#probe(batch, streak)))",
+      becomes: "true",
+    },
   ],
   /** A process stops without a flush. */
   stopWithoutFlush: [
     {
       file: "library/lifecycle/unsaved-writes.ts",
-      code: "if (this.savers.size === 0) return undefined",
-      becomes: "return undefined",
+      code: "keptAlive(this.#handle.runtime, this.#flush())",
+      becomes: "undefined",
     },
   ],
   /** A stopping process acknowledges a write before it is saved. */
