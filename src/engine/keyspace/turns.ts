@@ -1,5 +1,5 @@
 /**
- * Turns at a contended key, first come, first served. While a key has a turn, other updates may not write it. Turns only
+ * Turns at a contended key, first come, first served. While a key has a turn, other updates wait or overtake it. Turns only
  * make updates fair: each write still checks the entry's version, so they exist only in the owner's memory.
  */
 import type { Result } from "./result.ts";
@@ -26,6 +26,9 @@ interface Turn {
   queue: TurnWaiter[];
 }
 
+/** A turn with at least this life can't be overtaken. Callers ask for one only after several turns have failed. */
+export const exclusiveLifeMs = 3_200;
+
 const none: TurnWaiter[] = [];
 
 export class Turns {
@@ -50,6 +53,11 @@ export class Turns {
   /** The ticket that has the key's turn, or 0. */
   holderOf(name: string): number {
     return this.#byName.get(name)?.request.ticket ?? 0;
+  }
+
+  /** The key must have a turn. */
+  isExclusive(name: string): boolean {
+    return this.#byName.get(name)!.request.lifeMs >= exclusiveLifeMs;
   }
 
   /** Grants the turn unless another caller has it. */

@@ -11,6 +11,9 @@ import { put, resultOf, type Version } from "./types/entries.ts";
 import { Status } from "./types/load-completion.ts";
 import type { Execute } from "./types/strings.ts";
 
+/** In place of a ticket, lets a write overtake another caller's turn unless that is exclusive. Needs feature level 10. */
+export const overtaking = -1;
+
 export interface TurnTerms {
   /** That of an earlier request which has timed out, or 0. */
   readonly ticket: number;
@@ -54,8 +57,9 @@ export function inTurn(write: Execute): Execute {
     const { turns } = space;
     const name = turns.isEmpty ? "" : nameOf(request.keys[0]!);
     const holder = turns.holderOf(name);
-    if (holder === 0) return write(space, request);
-    if (holder !== request.numbers[At.putInTurn.turn]) return [0, 0, 0, 1];
+    const ticket = request.numbers[At.putInTurn.turn];
+    if (holder === 0 || (ticket === overtaking && !turns.isExclusive(name))) return write(space, request);
+    if (holder !== ticket) return [0, 0, 0, 1];
     const result = write(space, request);
     turns.pass(name);
     return Array.isArray(result) && turns.holderOf(name) !== 0

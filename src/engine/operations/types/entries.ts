@@ -70,7 +70,7 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
   readonly isExempt?: boolean;
   /** The entry is a rate-limit counter, which overrides `isExempt`. */
   readonly isCounter?: boolean;
-  /** For an update: the ticket of its turn, or 0 without one. See `engine/operations/turns.ts`. */
+  /** For an update: the ticket of its turn, or else 0 or `overtaking`. See `engine/operations/turns.ts`. */
   readonly turn?: number | undefined;
   /** For a write of a backed cache, which also needs `turn`. Its `expiry` is a write time that this one must exceed. See `engine/operations/backed.ts`. */
   readonly isUnsaved?: boolean;
