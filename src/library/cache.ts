@@ -359,8 +359,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Calls `next` with the current value (undefined on a miss), then stores and returns its result. If `next` returns
    * undefined, nothing is stored, and the call throws FIELD_INVALID if it has modified its argument. Expiry and tags are kept unless `options` overrides them. Concurrent updates take
-   * turns, and `next` may run more than once. Throws VERSION_CHANGED after 50 attempts, if `next` is slow or other
-   * writes keep changing the entry.
+   * turns, and `next` may run more than once. Throws VERSION_CHANGED after 50 attempts, if `next` takes over 1 s or
+   * other writes keep changing the entry.
    *
    * @example
    * await cache.update("cart", (items = []) => [...items, "book"]); // ["book"]

@@ -38,7 +38,26 @@ describe.each(placements)("update with a node $name", ({ threads }) => {
         },
       };
     }
-    return { ...quiet, sim, caches, cache: caches[0]!, pause, contend };
+    /** Starts `count` updates, `gapMs` apart. Each run of a callback awaits `runMs()`. Fails unless all are applied once. */
+    async function offer(count: number, gapMs: number, runMs: () => number) {
+      let runs = 0;
+      const next = async (value?: number) => {
+        runs++;
+        await pause(runMs());
+        return add(value);
+      };
+      const calls = Array.from({ length: count }, async (_, i) => {
+        await pause(i * gapMs);
+        const fromMs = sim.nowMs;
+        await caches[i % 4]!.update("k", next);
+        return sim.nowMs - fromMs;
+      });
+      const sortedMs = (await quiet.settle(Promise.all(calls))).sort((a, b) => a - b);
+      expect(await quiet.settle(caches[0]!.get("k"))).toBe(count);
+      const atMs = (share: number) => sortedMs[Math.ceil(share * count) - 1]!;
+      return { runs, medianMs: atMs(0.5), p90Ms: atMs(0.9), slowestMs: atMs(1) };
+    }
+    return { ...quiet, sim, caches, cache: caches[0]!, pause, contend, offer };
   }
   const sum = (numbers: number[]) => numbers.reduce((a, b) => a + b);
   const times = <T>(count: number, all: readonly T[]) => all.flatMap((one) => Array<T>(count).fill(one));
@@ -108,13 +127,111 @@ describe.each(placements)("update with a node $name", ({ threads }) => {
     expect(runs).toBeLessThanOrEqual(2);
   });
 
-  test("a slow callback delays nobody, and ends with VERSION_CHANGED after 50 attempts", async () => {
+  // The bounds are about 10% above the results of an optimistic loop with a random backoff.
+  test.each([
+    { perSecond: 18, medianMs: 150, p90Ms: 650 },
+    { perSecond: 30, medianMs: 350, p90Ms: 2_300 },
+  ])("$perSecond updates a second with callbacks of 10 to 100 ms build no queue", async (bounds) => {
+    const { offer, sim } = await start();
+    const { medianMs, p90Ms } = await offer(360, 1_000 / bounds.perSecond, () => 10 + 90 * sim.random.next());
+    expect(medianMs).toBeLessThan(bounds.medianMs);
+    expect(p90Ms).toBeLessThan(bounds.p90Ms);
+  });
+
+  test("90 updates at once with callbacks of 80 ms run one after another, with few repeats", async () => {
+    const { offer } = await start();
+    const { runs, slowestMs } = await offer(90, 0, () => 80);
+    expect(runs).toBeLessThanOrEqual(4 * 90);
+    expect(slowestMs).toBeLessThan(90 * 85);
+  });
+
+  test.each([60, 900])("a callback of %i ms succeeds beside 25 synchronous updates a second", async (ms) => {
+    const { caches, cache, contend, pause, settle } = await start();
+    const load = contend([caches[1]!], (one) => pause(40).then(() => one.update("k", add)));
+    let runs = 0;
+    const next = (value?: number) => {
+      runs++;
+      return pause(ms).then(() => add(value));
+    };
+    await settle(cache.update("k", next));
+    const calls = await load.stop();
+    expect(runs).toBe(4);
+    expect(load.slowestMs()).toBeLessThan(40 + ms + 20);
+    expect(await settle(cache.get("k"))).toBe(sum(calls) + 1);
+  });
+
+  test("a slow callback that shorter ones keep overtaking gets an exclusive turn", async () => {
+    const { caches, cache, contend, pause, settle } = await start();
+    const taking = (ms: number) => (value?: number) => pause(ms).then(() => add(value));
+    const load = contend([caches[1]!], (one) => one.update("k", taking(15)));
+    await settle(cache.update("k", taking(100)));
+    const calls = await load.stop();
+    expect(await settle(cache.get("k"))).toBe(sum(calls) + 1);
+  });
+
+  test.each([
+    { fault: "hangs", isKilled: false, delayMsMax: 50 + 2 * 60 + 20 },
+    { fault: "dies with its process", isKilled: true, delayMsMax: 700 },
+  ])(
+    "a slow callback that $fault in its turn delays others only briefly",
+    async ({ isKilled, delayMsMax }) => {
+      const { caches, cluster, nodes, contend, pause, wait } = await start({ backups: 0 });
+      const owner = nodes.findIndex(({ id }) => id === nodes[0]!.cache!.ring.nodeFor("n:k"));
+      const victim = owner === 1 ? 2 : 1;
+      const load = contend([caches[owner]!], (one) => pause(5).then(() => one.update("k", add)));
+      let runs = 0;
+      void caches[victim]!.update("k", async (value) => {
+        if (++runs < 4) return pause(60).then(() => add(value));
+        if (isKilled) cluster.kill(nodes[victim]!);
+        return new Promise<number>(() => {});
+      });
+      await wait(1_500);
+      await load.stop();
+      expect(runs).toBe(4);
+      expect(load.slowestMs()).toBeGreaterThan(100);
+      expect(load.slowestMs()).toBeLessThan(delayMsMax);
+    },
+  );
+
+  test.each<[string, () => undefined]>([
+    ["returns nothing", () => undefined],
+    [
+      "throws",
+      () => {
+        throw new Error("no");
+      },
+    ],
+  ])("a slow callback that %s in its turn passes the turn on", async (_, end) => {
+    const { caches, cache, contend, pause, settle, wait } = await start();
+    const load = contend([caches[1]!], (one) => pause(5).then(() => one.update("k", add)));
+    let runs = 0;
+    const next = (value?: number) => pause(60).then(() => (++runs < 4 ? add(value) : end()));
+    await settle(Promise.allSettled([cache.update("k", next)]));
+    await wait(100);
+    const calls = await load.stop();
+    expect(runs).toBe(4);
+    expect(load.slowestMs()).toBeLessThan(60 + 20);
+    expect(await settle(cache.get("k"))).toBe(sum(calls));
+  });
+
+  test("a slow callback that updates its own key in its turn finishes", async () => {
+    const { cache, pause, settle } = await start();
+    let nested = 0;
+    const outer = cache.update("k", async (value) => {
+      await pause(60);
+      if (nested < 8) await cache.update("k", add).then(() => nested++);
+      return add(value);
+    });
+    expect(await settle(outer)).toBe(9);
+  });
+
+  test("a callback of over a second delays nobody, and ends with VERSION_CHANGED after 50 attempts", async () => {
     const { caches, cache, contend, pause, settle } = await start();
     const load = contend(caches.slice(0, 2), (one) => pause(40).then(() => one.update("k", add)));
     let runs = 0;
     const slow = cache.update("k", async () => {
       runs++;
-      await pause(100);
+      await pause(1_100);
       return -1;
     });
     await expect(settle(slow)).rejects.toMatchObject({ code: "VERSION_CHANGED" });

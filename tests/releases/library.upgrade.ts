@@ -129,6 +129,15 @@ test("contended updates in both releases all count, and each continues the other
   for (const [i, child] of all.entries()) expect(await child.run(incrementAndSave)).toEqual([2 + i]);
 });
 
+test("contended updates with slow callbacks in both releases all count", async () => {
+  const { client, all } = await mixedCluster();
+  const addFour = `
+    const next = (n = 0) => new Promise((resolve) => setTimeout(resolve, 20, n + 1));
+    await Promise.all(${list}.flatMap((key) => [1, 2, 3, 4].map(() => cache.update(key, next))));`;
+  await Promise.all(all.map((child) => child.run(addFour)));
+  expect(await client.run(`return Promise.all(${list}.map((key) => cache.get(key)))`)).toEqual(each(16));
+});
+
 test("both releases count in the same rate-limit windows, exactly and with a tolerance", async () => {
   const { old, member, oldClient, client } = await mixedCluster();
   /** How many of the calls were allowed, by key. */

@@ -5,7 +5,8 @@ import { RingcacheError } from "../../base/errors.ts";
 import { sleep, type Timer } from "../../base/runtime.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
-import { endTurnOf, takeTurnOf } from "../../engine/operations/turns.ts";
+import { exclusiveLifeMs } from "../../engine/keyspace/turns.ts";
+import { endTurnOf, overtaking, takeTurnOf } from "../../engine/operations/turns.ts";
 import {
   copyOfFound,
   type Found,
@@ -24,9 +25,9 @@ import type { Scope } from "../requests/scope.ts";
 import type { UpdateCall } from "./update-call.ts";
 
 /** A turn ends by itself after this long. It grows with the attempts, so that a busy process succeeds eventually. */
-const turnMs = backoff({ firstMs: 100, maxMs: 3_200 });
-/** A callback's promise may keep the turn for this long. */
-const promiseMsMax = 50;
+const turnMs = backoff({ firstMs: 100, maxMs: exclusiveLifeMs });
+/** After this many lost turns, a slow call's turn is exclusive. Earlier ones would cost a saturated key its throughput. */
+const lostTurnsMax = 12;
 /** A request for a turn is repeated after this long, so that a long queue doesn't use up its deadline. */
 const waitMsMax = 250;
 /** A batch takes no further calls beyond these limits. */
@@ -70,10 +71,10 @@ export class Attempt<V> {
   }
 
   /**
-   * Rejects if a request fails, without ending its calls. `onSlow` is called when a callback's promise has lost the turn,
+   * Rejects if a request fails, without ending its calls. `onOverdue` is called when a callback's promise has lost the turn,
    * so that the queue can continue.
    */
-  async run(takesTurn: boolean, onSlow: () => void): Promise<void> {
+  async run(takesTurn: boolean, onOverdue: () => void): Promise<void> {
     const { codec } = this.#scope;
     const { name, key, limit, isAsync } = this.#first;
     // A call that arrives after an optimistic read may follow a `set` that the read has missed.
@@ -92,7 +93,7 @@ export class Attempt<V> {
     if (found !== undefined && !found.isStale && !isNegative(found))
       this.#plain = isPacked(found) ? await codec.unpack(found) : found.value;
     const pending = this.#apply();
-    if (pending !== undefined) await this.#await(pending, onSlow);
+    if (pending !== undefined) await this.#await(pending, onOverdue);
     if (!(await this.#commit())) return;
     for (const [call, outcome] of this.#outcomes) {
       if ("error" in outcome) call.fail(outcome.error);
@@ -107,7 +108,7 @@ export class Attempt<V> {
 
   async #takeTurn(): Promise<Found | undefined> {
     const { key, limit } = this.#first;
-    const lifeMs = turnMs(this.#queue.reduce((max, { attempts }) => Math.max(max, attempts), 1));
+    const lifeMs = this.#turnLifeMs();
     const waitMs = Math.min(waitMsMax, this.#scope.host.handle.requestDeadlineMs / 4);
     // The wait doesn't count against the caller's timeout.
     const timeoutMs = limit && Math.min(timeoutMsOf(limit.timeout!) + 2 * waitMs, 600_000);
@@ -121,6 +122,12 @@ export class Attempt<V> {
       this.ticket = ticket;
       return found;
     }
+  }
+
+  #turnLifeMs(): number {
+    const { isSlow, holdMs, lostTurns } = this.#first;
+    if (isSlow) return lostTurns < lostTurnsMax ? holdMs + turnMs(1) : exclusiveLifeMs;
+    return turnMs(this.#queue.reduce((max, { attempts }) => Math.max(max, attempts), 1));
   }
 
   /** Runs the callbacks. Returns the promise of a call that is alone in its batch. */
@@ -170,14 +177,16 @@ export class Attempt<V> {
     return !codec.encode(this.#argument).bytes.equals(this.#plain!);
   }
 
-  async #await(pending: PromiseLike<V | undefined>, onSlow: () => void): Promise<void> {
+  async #await(pending: PromiseLike<V | undefined>, onOverdue: () => void): Promise<void> {
     const call = this.calls[0]!;
+    const { runtime } = this.#scope.host;
+    const fromMs = runtime.monotonicMs();
     call.isAsync = true;
-    call.isSlow = false;
-    const timer: Timer = this.#scope.host.runtime.after(promiseMsMax, () => {
-      call.isSlow = true;
+    call.isOverdue = false;
+    const timer: Timer = runtime.after(call.holdMs, () => {
+      call.isOverdue = true;
       this.releaseTurn();
-      onSlow();
+      onOverdue();
     });
     try {
       this.#accept(call, await pending);
@@ -185,6 +194,7 @@ export class Attempt<V> {
       this.#outcomes.set(call, { error });
     } finally {
       timer.cancel();
+      call.runMs = runtime.monotonicMs() - fromMs;
     }
   }
 
@@ -209,8 +219,15 @@ export class Attempt<V> {
     const isKept = !isMissing && !found.isStale && this.#backing === undefined;
     return Object.assign(isKept ? preservedOptionsOf(found, put, options) : { ...put }, {
       if: isMissing ? ("absent" as const) : found.version,
-      turn: hasTurns(this.#scope) ? this.ticket : undefined,
+      turn: hasTurns(this.#scope) ? this.#turnOfWrite() : undefined,
     });
+  }
+
+  /** Refusing a slow callback's finished work would waste as much time as the turn saves, so its write overtakes. */
+  #turnOfWrite(): number | undefined {
+    const { isSlow, isOverdue } = this.calls[0]!;
+    if (!isSlow || (this.ticket !== 0 && !isOverdue)) return this.ticket;
+    return this.#scope.host.hasLevel10 ? overtaking : undefined;
   }
 
   #endTurn(): Promise<boolean> {

@@ -8,6 +8,11 @@ import type { SetOptions } from "../options/entry-options.ts";
 
 export type Next<V> = (value: V | undefined) => V | undefined | PromiseLike<V | undefined>;
 
+/** A callback whose promise takes longer is slow: such calls would spend more time in a queue than in conflicts. */
+const fastMsMax = 5;
+/** No promise keeps a turn for longer. */
+const holdMsMax = 1_000;
+
 export class UpdateCall<V> {
   readonly name: string;
   readonly key: Buffer;
@@ -20,10 +25,16 @@ export class UpdateCall<V> {
   readonly context: AsyncResource = new AsyncResource("ringcache.update");
   readonly result: Promise<V | undefined>;
   attempts = 0;
+  /** The number of its attempts that failed although they had a turn. */
+  lostTurns = 0;
   /** The callback returns a promise, so it can't share a write. */
   isAsync: boolean;
-  /** The last promise took longer than others should wait, so the next attempt takes no turn. */
-  isSlow = false;
+  /** How long the callback's last promise took. */
+  runMs = 0;
+  /** The last promise outlasted {@link holdMs}, so the next attempt takes no turn. */
+  isOverdue = false;
+  /** One of its runs took much more or less time than the key's run before it. */
+  isUneven = false;
   /** The callback's result is being written. */
   isWriting = false;
   isEnded = false;
@@ -50,11 +61,21 @@ export class UpdateCall<V> {
       signal && onAbort(signal, () => this.fail(abortedError(signal, this.isWriting ? "unknown" : "none")));
   }
 
-  /** Equal for the calls that may share a write. */
+  get isSlow(): boolean {
+    return this.runMs > fastMsMax;
+  }
+
+  /** How long the callback's next promise may keep a turn. It follows the last run, so a hang delays others only briefly. */
+  get holdMs(): number {
+    return Math.min(50 + 2 * Math.ceil(this.runMs), holdMsMax);
+  }
+
+  /** Equal for the calls that may share a write. Slow calls have their own queue, so that they don't hold up fast ones. */
   get queueId(): string {
     const { options: given } = this;
     const options = given && [given.ttl, given.jitter, given.idle, given.stale, given.tags, given.timeout];
-    return `${Number(this.isAsync)}${options === undefined ? "[]" : JSON.stringify(options)}${this.name}`;
+    const kind = Number(this.isAsync) + Number(this.isSlow);
+    return `${kind}${options === undefined ? "[]" : JSON.stringify(options)}${this.name}`;
   }
 
   /** The callback has returned a promise in the middle of a batch. It runs again, alone, once that has settled. */

@@ -1,6 +1,7 @@
 /**
  * The `update` calls of a cache or namespace. Those of one key wait in a queue, from which each attempt takes a batch. The
- * first attempt is optimistic. Once the key is contended, attempts take turns with the other processes.
+ * first attempt is optimistic. Once the key is contended, attempts take turns with the other processes. Slow callbacks
+ * mostly stay optimistic: the first to finish wins, so the key gets more writes than if they ran one after another.
  */
 import { backoff } from "../../base/backoff.ts";
 import { RingcacheError } from "../../base/errors.ts";
@@ -18,6 +19,12 @@ export const updateAttemptsMax = 50;
 export const conflictPauseMsMax = backoff({ firstMs: 1, maxMs: 250 });
 /** A key counts as contended for at most this long after a conflict. */
 const contendedMs = 1_000;
+/** The optimistic attempts of a slow call before it may take a turn. The longer the turn would delay others, the more. */
+const racesMin = (runMs: number): number => Math.min(runMs / 15, 3);
+/** After this many attempts, every call queues, so that it doesn't run out of them. */
+const racesMax = 30;
+/** Two runs are uneven if one takes this many times as long as the other. */
+const unevenRatio = 1.3;
 
 export function tooManyConflicts(): RingcacheError {
   return new RingcacheError(
@@ -31,8 +38,11 @@ export class Updates<V> {
   readonly #backing: Backing | undefined;
   /** By {@link UpdateCall.queueId}. A queue exists while it is being served. */
   readonly #queues = new Map<string, UpdateCall<V>[]>();
-  /** The keys whose first attempts take a turn too, because they would probably conflict. */
-  readonly #contended = new Set<string>();
+  /**
+   * The keys whose first attempts take a turn too, because they would probably conflict. Each has the duration of its last
+   * slow run, or 0.
+   */
+  readonly #contended = new Map<string, number>();
 
   constructor(scope: Scope<V>, backing?: Backing) {
     this.#scope = scope;
@@ -57,8 +67,8 @@ export class Updates<V> {
   }
 
   #enqueue(call: UpdateCall<V>): void {
-    // Without turns, a process with full batches would starve the others. A promise gets a turn once it has proven fast.
-    if (!hasTurns(this.#scope) || call.isSlow || (call.isAsync && call.attempts === 0)) {
+    // Without turns, a process with full batches would starve the others.
+    if (!hasTurns(this.#scope) || this.#races(call)) {
       void this.#attempt([call], false);
       return;
     }
@@ -67,6 +77,17 @@ export class Updates<V> {
     const queue = [call];
     this.#queues.set(id, queue);
     void this.#serve(id, queue);
+  }
+
+  /** Whether the call's next attempt is optimistic, and runs beside the queue. */
+  #races(call: UpdateCall<V>): boolean {
+    // A promise gets a turn only once its duration is known.
+    if (call.isOverdue || (call.isAsync && call.attempts === 0)) return true;
+    if (!call.isSlow) return false;
+    // Runs of equal length gain nothing from a race, so they queue. Of the others, one at a time takes a turn, which keeps
+    // fast updates from starving it.
+    const wouldWait = call.isUneven && this.#queues.has(call.queueId);
+    return call.attempts < (wouldWait ? racesMax : racesMin(call.runMs));
   }
 
   async #serve(id: string, queue: UpdateCall<V>[]): Promise<void> {
@@ -79,11 +100,10 @@ export class Updates<V> {
 
   /** Resolves as soon as the queue's next attempt may begin. */
   #attempt(queue: UpdateCall<V>[], takesTurn: boolean): Promise<void> {
-    const { name } = queue[0]!;
     const attempt = new Attempt(this.#scope, this.#backing, queue);
     return new Promise((resolve) => {
       const ended = (): void => {
-        if (attempt.isContended) this.#noteContention(name);
+        if (attempt.isContended) this.#noteContention(attempt.calls[0]!);
         for (const call of attempt.calls) if (!call.isEnded) void this.#retry(call, attempt);
         resolve();
       };
@@ -98,20 +118,26 @@ export class Updates<V> {
     });
   }
 
-  #noteContention(name: string): void {
+  #noteContention(call: UpdateCall<V>): void {
+    const { name, isSlow, runMs } = call;
     if (this.#contended.size === 0)
       this.#scope.host.runtime.after(contendedMs, () => this.#contended.clear());
-    this.#contended.add(name);
+    const lastMs = this.#contended.get(name) ?? 0;
+    this.#contended.set(name, isSlow ? runMs : lastMs);
+    if (isSlow && lastMs > 0) call.isUneven ||= Math.max(runMs / lastMs, lastMs / runMs) > unevenRatio;
   }
 
   async #retry(call: UpdateCall<V>, { ticket, isContended }: Attempt<V>): Promise<void> {
     const { runtime } = this.#scope.host;
     call.isWriting = false;
+    if (ticket !== 0) call.lostTurns++;
     if (++call.attempts === updateAttemptsMax) return call.fail(tooManyConflicts());
     if (call.discarded !== undefined) await call.discarded;
-    // A turn helps only against other updates, and only if the callback is fast.
+    // The runs of slow callbacks already spread their retries.
+    const share = call.isSlow ? 0.5 : 1;
+    // Only a fast call that has lost without a turn needs no pause, because its next attempt takes one.
     if (isContended && (ticket !== 0 || call.isSlow || !hasTurns(this.#scope)))
-      await sleep(runtime, runtime.random() * conflictPauseMsMax(call.attempts));
+      await sleep(runtime, runtime.random() * conflictPauseMsMax(call.attempts) * share);
     if (!call.isEnded) call.context.runInAsyncScope(() => this.#enqueue(call));
   }
 }
