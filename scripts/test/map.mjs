@@ -51,7 +51,8 @@ const runner = ["tests/repository/test-"];
 export const suitesByPath = {
   "src/adapters/": ["src/adapters/", "tests/adapters/", "tests/docs/recipes/recipes", deployments],
   "src/adapters/postgres.ts": queryCache,
-  "src/adapters/store.ts": ["tests/library/backed-cache", "tests/docs/recipes/saving"],
+  "src/adapters/store.ts": ["tests/library/backed/", "tests/docs/recipes/saving"],
+  "src/adapters/postgres-table/": ["tests/library/backed/postgres-table", "tests/docs/recipes/saving"],
   "src/query-cache/": ["src/query-cache/", ...queryCache],
   "src/register/": [
     "tests/query-cache/register/",

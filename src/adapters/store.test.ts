@@ -1,5 +1,6 @@
-/** Input and values of `backedCache`. `tests/library/backed-cache.sim.test.ts` covers its timing and failures. */
+/** Input and values of `backedCache`. `tests/library/backed/backed-cache.sim.test.ts` covers its timing and failures. */
 import { AsyncLocalStorage } from "node:async_hooks";
+import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { type Cache, createCache, Embedded } from "../index.ts";
 import { type BackedCacheOptions, backedCache, type UnsavedChange } from "./store.ts";
@@ -139,3 +140,84 @@ test("noEvict patterns don't make a saved entry unsaved, and close saves an unaw
   await cache.close();
   expect([...functions.rows.keys()].sort()).toEqual(["awaited", "unawaited"]);
 });
+
+test("without save, a backed cache only reads, and its close leaves the writes of others", async () => {
+  const [coordination, functions] = [new Embedded(), database()];
+  const [app, report] = [await open({ coordination }), await open({ coordination })];
+  const rows = backedCache(app, "a", { ...functions, delay: "1h" });
+  const reader = backedCache(report, "a", { load: functions.load });
+  await rows.set(7, "written");
+  expect((await reader.getMany([7n])).get(7)).toBe("written");
+  const calls = [reader.set("k", 1), reader.delete("k"), reader.increment("k"), reader.flush()];
+  for (const call of calls) await expect(call).rejects.toThrow("only reads");
+  await report.close();
+  await rows.flush();
+  expect(functions.rows.get("7")!.value).toBe("written");
+});
+
+test("clusters that take turns at one database all save their writes, whichever is older", async () => {
+  const rows = new Map<string, UnsavedChange<number>>();
+  const functions: BackedCacheOptions<number> = {
+    load: (keys) => new Map(keys.map((key) => [key, rows.get(key)?.value])),
+    async save(changes) {
+      for (const change of changes)
+        if (change.version > (rows.get(change.key)?.version ?? "")) rows.set(change.key, change);
+      // Two clusters can't order writes within one millisecond.
+      for (const savedAtMs = Date.now(); Date.now() === savedAtMs; ) await setImmediate();
+    },
+  };
+  const [blue, green] = [
+    backedCache(await open(), "a", functions),
+    backedCache(await open(), "a", functions),
+  ];
+  for (const views of [blue, green, blue, green, blue]) {
+    await views.clear();
+    for (let key = 0; key < 100; key++) await views.increment(key);
+    await views.flush();
+  }
+  expect(Array.from(rows.values(), ({ value }) => value)).toEqual(Array(100).fill(5));
+});
+
+test.each(["json", "structured"])(
+  "save gets the types that load returned, with the serializer %s",
+  async (serializer) => {
+    class Decimal {
+      toJSON = () => "1.5";
+    }
+    class Point {
+      x = 1;
+    }
+    const row = {
+      name: "a",
+      born: new Date(0),
+      photo: Buffer.of(1),
+      id: 2n,
+      tags: new Set(["x"]),
+      none: null,
+    };
+    const functions = database<object>();
+    functions.rows.set("row", { key: "row", value: Object.assign(Object.create(null), row), version: "0" });
+    functions.rows.set("price", { key: "price", value: { price: new Decimal() }, version: "0" });
+    const rows = backedCache(await open({ serializer }), "a", functions);
+    await rows.update("row", (old) => ({ ...old, name: "b" }));
+    await rows.flush();
+    expect(functions.rows.get("row")!.value).toStrictEqual({ ...row, name: "b" });
+    await expect(rows.update("price", (old) => ({ ...old, name: "b" }))).rejects.toMatchObject({
+      code: "FIELD_INVALID",
+    });
+    await expect(rows.set("k", [new Map([[1, new Point()]])])).rejects.toThrow("an instance of Point");
+  },
+);
+
+test.each(["one by one", "all at once"])(
+  "10,000 documents of 2 KB that are written %s fit in 50 MiB, although they outgrow their share within the delay",
+  async (how) => {
+    const functions = database<string>();
+    const rows = backedCache(await open({ maxMemory: "50MiB" }), "a", { ...functions, delay: "30s" });
+    const write = (key: number) => rows.set(key, "x".repeat(2_000), { timeout: 60 });
+    if (how === "one by one") for (let key = 0; key < 10_000; key++) await write(key);
+    else await Promise.all(Array.from({ length: 10_000 }, (_, key) => write(key)));
+    await rows.flush({ timeout: 60 });
+    expect(functions.rows.size).toBe(10_000);
+  },
+);

@@ -1,4 +1,5 @@
 /** The writes of a backed cache: it sends them, waits for room, and decides when they may be acknowledged. */
+import { backoff } from "../../base/backoff.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { settledWithin, sleep } from "../../base/runtime.ts";
 import { unsavedShare } from "../../config/config.ts";
@@ -11,8 +12,9 @@ import type { BackedScope } from "./backed-scope.ts";
 import { Saver } from "./saver.ts";
 import { saveWrite } from "./saving.ts";
 
-/** The bounds of the wait for room between two attempts. */
-const retryMs = { min: 20, max: 500 };
+/** The least and the longest wait for room between two attempts. */
+const retryMsMin = backoff({ firstMs: 50, maxMs: 400 });
+const retryMsMax = 500;
 
 /** The unfinished `set` and `delete` calls of a key, since the last one that replaces the whole value. */
 export interface Sequence {
@@ -91,10 +93,11 @@ export class Writer<V> {
     writes.count++;
     try {
       let result = await attempt();
-      for (let untilMs: number | undefined; result.notice === PutNotice.full; result = await attempt()) {
-        untilMs ??= runtime.monotonicMs() + scope.timeoutMsOf(call);
-        await scope.within(this.#makeRoom(untilMs), call?.signal && { signal: call.signal });
+      for (let retries = 0, untilMs = 0; result.notice === PutNotice.full; retries++) {
+        untilMs ||= runtime.monotonicMs() + scope.timeoutMsOf(call);
+        await scope.within(this.#makeRoom(untilMs, retries), call?.signal && { signal: call.signal });
         if (sequence?.successor !== undefined) break;
+        result = await attempt();
       }
       if (!result.stored) return result;
       const { notice, since, lsn, times } = result;
@@ -113,7 +116,7 @@ export class Writer<V> {
   }
 
   /** All backed caches fill the same share. Throws MEMORY_FULL from `untilMs` on. */
-  async #makeRoom(untilMs: number): Promise<void> {
+  async #makeRoom(untilMs: number, retries: number): Promise<void> {
     const { host, namespace } = this.#scope;
     const { runtime } = host;
     const leftMs = untilMs - runtime.monotonicMs();
@@ -122,7 +125,10 @@ export class Writer<V> {
       throw new RingcacheError("MEMORY_FULL", message);
     }
     const savers = [...host.unsaved.savers.values()].filter((one) => one === this.saver || one.hasUnsaved);
-    const saved = Promise.all([sleep(runtime, retryMs.min), ...savers.map((saver) => saver.hurry(true))]);
-    await settledWithin(runtime, saved, Math.min(leftMs, retryMs.max));
+    const saved = Promise.all([
+      sleep(runtime, retryMsMin(retries)),
+      ...savers.map((saver) => saver.hurry(true)),
+    ]);
+    await settledWithin(runtime, saved, Math.min(leftMs, retryMsMax));
   }
 }

@@ -50,8 +50,9 @@ export class Clocks {
       atMs - known.atMs > measurementTtlMs ||
       // One of the clocks was set meanwhile.
       Math.abs(aheadMs - known.aheadMs) > errorMs + known.errorMs;
-    if (!isBetter) return;
-    this.#measured.set(id, { aheadMs, errorMs, atMs, offsetMs: wallMs - atMs });
+    const offsetMs = wallMs - atMs;
+    if (!isBetter && offsetMs <= known.offsetMs) return;
+    this.#measured.set(id, isBetter ? { aheadMs, errorMs, atMs, offsetMs } : { ...known, offsetMs });
     this.#changed();
   }
 

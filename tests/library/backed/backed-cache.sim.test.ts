@@ -1,54 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { type BackedCacheOptions, backedCache, type UnsavedChange } from "../../src/adapters/store.ts";
-import { sleep } from "../../src/base/runtime.ts";
-import type { Cache } from "../../src/library/cache.ts";
-import type { ClusterOptions } from "../simulation/cluster.ts";
-import { placements, quietCluster } from "../simulation/quiet-cluster.ts";
-
-const keysOf = (count: number) => Array.from({ length: count }, (_, i) => `${i}`);
-const codeOf = (call: Promise<unknown>) => call.then(() => "ok").catch(({ code }) => code);
+import { placements } from "../../simulation/quiet-cluster.ts";
+import { backedCluster, codeOf, keysOf } from "./backed-cluster.ts";
 
 describe.each(placements)("a backed cache with a node $name", ({ threads }) => {
-  async function start(
-    settings: Partial<BackedCacheOptions<unknown>> = {},
-    options: Partial<ClusterOptions> = {},
-  ) {
-    const quiet = await quietCluster(3, { threads, ...options });
-    const database = {
-      rows: new Map<string, UnsavedChange<unknown>>(),
-      loads: [] as string[][],
-      saves: [] as UnsavedChange<unknown>[][],
-      rejects: (_key: string): boolean => false,
-      loadMs: 2,
-    };
-    const open = (cache: Cache<unknown>, i: number) =>
-      backedCache(cache, "rows", {
-        async load(keys) {
-          database.loads.push(keys);
-          const values = new Map(keys.map((key) => [key, database.rows.get(key)?.value]));
-          await sleep(quiet.nodes[i]!.process.runtime, database.loadMs);
-          return values;
-        },
-        async save(changes) {
-          database.saves.push(changes);
-          await sleep(quiet.nodes[i]!.process.runtime, 2);
-          if (changes.some(({ key }) => database.rejects(key))) throw new Error("rejected");
-          for (const change of changes)
-            if (change.version > (database.rows.get(change.key)?.version ?? ""))
-              database.rows.set(change.key, change);
-        },
-        ...settings,
-      });
-    const apps = quiet.caches.map((cache) => cache.namespace<unknown>("app", { serializer: "json" }));
-    const all = apps.map(open);
-    const insert = (key: string, value: unknown) => database.rows.set(key, { key, value, version: "0" });
-    const status = async () => (await quiet.settle(quiet.caches[2]!.status())).backed_caches![0]!;
-    const ownerOf = (key: string) =>
-      quiet.cluster.up[0]!.cache!.ring.nodeFor(
-        Buffer.from(`\xffrcdb\0\xe5\x57\xfeapp:rows\xfe${key}`, "latin1"),
-      );
-    return { ...quiet, database, apps, open, all, rows: all[0]!, other: all[1]!, insert, status, ownerOf };
-  }
+  const start = backedCluster.bind(undefined, threads);
 
   test("a miss is loaded once in the cluster, even that of a missing row, and getMany loads its misses together", async () => {
     const { all, rows, database, insert, settle } = await start();
