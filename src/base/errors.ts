@@ -136,7 +136,7 @@ export const errorTable = {
   SAVE_FAILED: {
     status: 503,
     meaning:
-      "A backed cache's `save` threw the error in `cause`, or timed out. The entries stay in the cache and are retried.",
+      "A backed cache's `save` threw the error in `cause`, or timed out. The entries stay in the cache and are retried, unless the last node is closing.",
   },
   DATABASE_UNAVAILABLE: {
     status: 503,

@@ -13,8 +13,11 @@ export const entryPoints: Readonly<Record<string, Record<string, string[]>>> = {
   },
   store: {
     "adapters/store": ["backedCache"],
+    "adapters/postgres-table/postgres-table": ["postgresTable", "PostgresTableOptions"],
+    "adapters/postgres-table/versions": ["versionsSql"],
     "library/backed/options": ["BackedCacheOptions", "UnsavedChange"],
     "library/backed/backed-cache": ["BackedCache"],
+    "library/backed/dropping": ["ForgetOptions"],
     "reports/report": ["BackedCacheStatus"],
   },
   session: { "adapters/session": ["new RingcacheSessionStore", "SessionStoreOptions"] },

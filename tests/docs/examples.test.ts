@@ -3,7 +3,6 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { stripVTControlCharacters } from "node:util";
 import { transformSync } from "esbuild";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { files, menu, textOf } from "../../site/pages.ts";
@@ -93,7 +92,7 @@ test.each(docExamples)("the example of %s has the results that it shows", (name,
 });
 
 const readmeExamples = [...textOf("README.md").matchAll(/^```[jt]s\n(.*?)^```$/gms)].map(([, text]) => text!);
-const [firstExample = "", hooksExample = "", backedExample = ""] = readmeExamples;
+const [firstExample = "", hooksExample = ""] = readmeExamples;
 
 async function serve(script: string) {
   const port = await freePort();
@@ -124,7 +123,7 @@ test("the README's first example runs as two processes that share a value", asyn
   expect(first.program.stderr + second.program.stderr).toBe("");
 });
 
-test("the README has no example that these tests don't run", () => {
+test("the README has no example that neither these tests nor recipes/saving.test.ts run", () => {
   expect(readmeExamples).toHaveLength(3);
 });
 
@@ -134,14 +133,6 @@ test("the README's hooks load before the call, and save after it", () => {
   const { status, output } = run(script);
   expect(output).toMatch(/^load \[.*^Alice is in lobby$.*^save \[/ms);
   expect(status).toBe(0);
-});
-
-test("the README's backed cache saves its counter, as part of the first example", async () => {
-  const script = join(folder, "backed.mjs");
-  writeFileSync(script, firstExample.replace("./.ringcache", join(folder, "backed")) + backedExample);
-  const { program } = await serve(script);
-  await expect.poll(() => stripVTControlCharacters(program.stdout)).toMatch(/key: 'home',\s+value: 1\b/);
-  expect(program.stderr).toBe("");
 });
 
 test("the guide's client replaces a value that the command has stored on three servers", {

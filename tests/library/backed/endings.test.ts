@@ -7,17 +7,13 @@ import { Program } from "../../support/processes/node-process.ts";
 
 const lost = /RINGCACHE_EXIT.* loses 1 unsaved entry of "rows"/;
 
-describe.each(["sharedCache", "createCache"])("with %s", (open) => {
-  /** Otherwise, `createCache` keeps the process alive. */
-  const endsByItself = open === "createCache" ? "coordination: new Embedded()" : "";
-
-  /** In `code`, `define(before)` returns a backed cache whose `save` calls `before` for each change, and then prints its key. */
-  function start(code: string, options = "", project = projectOf("")) {
-    const script = join(project, `${crypto.randomUUID()}.mjs`);
-    writeFileSync(
-      script,
-      `import { setTimeout as sleep } from "node:timers/promises";
-      import { Embedded, ${open} } from "ringcache";
+/** In `code`, `define(before)` returns a backed cache whose `save` calls `before` for each change, and then prints its key. */
+function run(open: string, code: string, options = "", project = projectOf("")) {
+  const script = join(project, `${crypto.randomUUID()}.mjs`);
+  writeFileSync(
+    script,
+    `import { setTimeout as sleep } from "node:timers/promises";
+      import { ${open} } from "ringcache";
       import { backedCache } from "ringcache/store";
       const cache = await ${open}({ coordination: ${JSON.stringify(join(project, "store"))}, partitions: 4, ${options} });
       const define = (before = () => {}, delay = "1h") => backedCache(cache, "rows", {
@@ -30,31 +26,46 @@ describe.each(["sharedCache", "createCache"])("with %s", (open) => {
       const fail = (key) => { throw new Error("bad row " + key); };
       const serve = () => (console.log("serving"), setInterval(() => {}, 1_000));
       ${code}`,
-    );
-    const program = new Program([], script);
-    onTestFinished(async () => void (await program.kill()));
-    const printed = (text: string) =>
-      program.until(() => program.stdout.includes(text) || undefined, text, 90_000);
-    const ended = async (signal?: NodeJS.Signals) => {
-      if (signal !== undefined) await printed("serving").then(() => program.signal(signal));
-      const exit = await program.exited;
-      const saved = [...new Set(program.stdout.match(/(?<=^saved ).*/gm))];
-      return { end: exit.signal ?? exit.code, saved, stderr: program.stderr };
-    };
-    return { program, project, printed, ended };
-  }
+  );
+  const program = new Program([], script);
+  onTestFinished(async () => void (await program.kill()));
+  const printed = (text: string) =>
+    program.until(() => program.stdout.includes(text) || undefined, text, 90_000);
+  const ended = async (signal?: NodeJS.Signals) => {
+    if (signal !== undefined) await printed("serving").then(() => program.signal(signal));
+    const exit = await program.exited;
+    const saved = [...new Set(program.stdout.match(/(?<=^saved ).*/gm))];
+    return { end: exit.signal ?? exit.code, saved, stderr: program.stderr };
+  };
+  return { program, project, printed, ended };
+}
 
-  test.each([
-    [
-      "its save has failed once",
-      `let calls = 0;
+test.each([
+  [
+    "its save has failed once",
+    `let calls = 0;
       await define((key) => calls++ === 0 && fail(key), "1s").set("a", 1);
       await sleep(3_000);`,
-    ],
-    ["it has defined the name twice", `await define().set("a", 1); define();`],
-  ])("a script saves when its event loop empties, although %s", async (_, code) => {
-    expect(await start(code, endsByItself).ended()).toEqual({ end: 0, saved: ["a"], stderr: "" });
-  });
+  ],
+  ["it has defined the name twice", `await define().set("a", 1); define();`],
+])("a script saves when its event loop empties, although %s", async (_, code) => {
+  expect(await run("sharedCache", code).ended()).toEqual({ end: 0, saved: ["a"], stderr: "" });
+});
+
+test("a typo in save causes a warning when its first retry fails", async () => {
+  const code = `let calls = 0;
+      process.on("warning", () => console.log("calls", calls));
+      await define(() => (calls++, db.qeury()), "1s").set("a", 1);
+      serve();`;
+  const { program, printed } = run("sharedCache", code);
+  await printed("calls 2");
+  await expect
+    .poll(() => program.stderr)
+    .toMatch(/RINGCACHE_DATA.*could not save entries of "rows": ReferenceError at /);
+});
+
+describe.each(["sharedCache", "createCache"])("with %s", (open) => {
+  const start = run.bind(undefined, open);
 
   test.each(["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR2"] as const)(
     "a lone process saves on %s without bindToProcess()",
@@ -65,15 +76,15 @@ describe.each(["sharedCache", "createCache"])("with %s", (open) => {
   );
 
   test.each([
-    ["an empty event loop", "", undefined],
+    // `createCache` keeps the process alive.
+    open === "sharedCache"
+      ? ["an empty event loop", "", undefined]
+      : ["an exception", "throw new Error();", undefined],
     ["process.exit(0)", "process.exit(0);", undefined],
     ["SIGTERM", "serve();", "SIGTERM"],
     ["a listener of SIGTERM", `process.on("SIGTERM", () => process.exit(0)); serve();`, "SIGTERM"],
   ] as const)("a loss at %s makes the exit code 1, and its warning names no key", async (_, code, signal) => {
-    const { end, stderr } = await start(
-      `await define(fail).set("s3cr3t", 1); ${code}`,
-      code === "" ? endsByItself : "",
-    ).ended(signal);
+    const { end, stderr } = await start(`await define(fail).set("s3cr3t", 1); ${code}`).ended(signal);
     expect([end, stderr]).toEqual([1, expect.stringMatching(lost)]);
     expect(stderr).not.toContain("s3cr3t");
   });
@@ -106,17 +117,5 @@ describe.each(["sharedCache", "createCache"])("with %s", (open) => {
       await Promise.all(Array.from({ length: 2_000 }, (_, i) => rows.set(String(i), i)));`;
     const { end, saved, stderr } = await start(importing + code).ended(signal);
     expect([end, saved.length, stderr]).toEqual([0, 2_000, ""]);
-  });
-
-  test("a typo in save causes a warning when its first retry fails", async () => {
-    const code = `let calls = 0;
-      process.on("warning", () => console.log("calls", calls));
-      await define(() => (calls++, db.qeury()), "1s").set("a", 1);
-      serve();`;
-    const { program, printed } = start(code);
-    await printed("calls 2");
-    await expect
-      .poll(() => program.stderr)
-      .toMatch(/RINGCACHE_DATA.*could not save entries of "rows": ReferenceError at /);
   });
 });
