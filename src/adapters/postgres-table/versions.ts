@@ -31,9 +31,14 @@ ${role === undefined ? "" : grants}`;
 
 /** @internal Creates the table if it is missing. Rejects if the role can't write it. */
 export async function ensureVersions({ query }: Connection): Promise<void> {
-  const { rows } = await query(`SELECT to_regclass('${versions}') AS found`);
-  if (rows[0]!.found === null)
-    await query(`SELECT pg_advisory_xact_lock(hashtext('${versions}')); ${versionsSql()}`);
+  const isMissing = async (): Promise<boolean> =>
+    (await query(`SELECT to_regclass('${versions}') AS found`)).rows[0]!.found === null;
+  try {
+    if (await isMissing()) await query(versionsSql());
+  } catch (error) {
+    // `IF NOT EXISTS` fails if another session creates the same object concurrently.
+    if (await isMissing()) throw error;
+  }
   await query(`UPDATE ${versions} SET version = version WHERE false`);
 }
 
