@@ -1,4 +1,5 @@
 /** The part of `pg` that `postgresTable` uses. */
+import { raceTimeout, systemRuntime } from "../../base/runtime.ts";
 
 /** A `pg.Pool`. */
 export interface TablePool {
@@ -29,16 +30,20 @@ interface Client {
   release(isBroken: boolean): void;
 }
 
+const endingCheckMs = 100;
 const asText = { getTypeParser: () => (text: string) => text };
 
 /** @internal After an error, it rolls back any transaction that `work` has begun. */
 export async function withConnection<T>(
-  given: TablePool,
+  pool: TablePool,
   work: (connection: Connection) => Promise<T>,
 ): Promise<T> {
-  // A script that has ended its pool may still have unsaved entries.
-  const pool = given.ending ? (Reflect.construct(given.constructor, [given.options]) as TablePool) : given;
-  const client = (await pool.connect()) as Client;
+  const client = pool.ending ? undefined : await clientOf(pool);
+  if (client === undefined) {
+    // A script that has ended its pool may still have unsaved entries.
+    const spare: TablePool = Reflect.construct(pool.constructor, [pool.options]);
+    return await withConnection(spare, work).finally(() => spare.end());
+  }
   let isBroken = false;
   const broke = (): void => {
     isBroken = true;
@@ -56,6 +61,16 @@ export async function withConnection<T>(
   } finally {
     if (!isBroken) client.off("error", broke);
     client.release(isBroken);
-    if (pool !== given) await pool.end();
   }
+}
+
+/** Undefined if the pool ends first. `pg` then neither serves its queue nor emits an event. */
+async function clientOf(pool: TablePool): Promise<Client | undefined> {
+  const connecting = pool.connect() as Promise<Client>;
+  while (!pool.ending) {
+    const client = await raceTimeout(systemRuntime, connecting, endingCheckMs, () => undefined);
+    if (client !== undefined) return client;
+  }
+  connecting.then((late) => late.release(false)).catch(() => {});
+  return undefined;
 }
