@@ -1,134 +1,95 @@
-/** Reads a table's definition from the catalog, and gives each key of the table one spelling. */
+/** Reads a table's definition from the catalog. */
 import { RingcacheError } from "../../base/errors.ts";
-import { dateOf } from "../../base/runtime.ts";
 import { described } from "../../config/options.ts";
+import { spellings } from "./keys.ts";
 import type { Connection, TextResult } from "./pool.ts";
 
 export interface Column {
-  /** Quoted. */
+  readonly name: string;
+  /** The quoted name. */
   readonly sql: string;
   readonly oid: number;
   /** Without a domain or a length, because an explicit cast to those would truncate text. */
   readonly type: string;
   readonly lengthMax: number;
-  /** False if it is generated. */
+  /** False for the key and for a generated column. */
   readonly isWritable: boolean;
 }
 
-export interface Definition {
-  /** Qualified and quoted. */
+export interface Definition extends Pick<Connection, "parserOf"> {
+  /** The qualified and quoted name. */
   readonly sql: string;
-  readonly columns: ReadonlyMap<string, Column>;
-  readonly keyName: string;
   readonly key: Column;
+  /** Undefined if the value is the row. */
+  readonly value: Column | undefined;
+  /** The columns that queries return: all, or only `key` and `value`. */
+  readonly columns: ReadonlyMap<string, Column>;
   readonly hasDroppedColumns: boolean;
-  parserOf(oid: number): (text: string) => unknown;
 }
 
-/** The exact name comes first, because ORMs create names such as `Cart`. */
 const tableSql = `SELECT format('%I.%I', nspname, relname) AS sql, pg_is_in_recovery() AS is_replica,
     EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attisdropped) AS has_dropped,
     (SELECT attname FROM pg_constraint JOIN pg_attribute ON attrelid = conrelid AND conkey = ARRAY[attnum]
       LEFT JOIN pg_collation o ON o.oid = attcollation
       WHERE conrelid = c.oid AND contype = 'p' AND attgenerated = '' AND collisdeterministic IS NOT FALSE) AS key
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-  WHERE c.oid = coalesce(to_regclass(quote_ident($1)), to_regclass($1))`;
-const columnsSql = `SELECT name, f.oid, quote_ident(name) AS sql, format_type(f.oid, -1) AS type, atttypmod,
-    attgenerated = '' AND attidentity <> 'a' AS is_writable
+  WHERE c.oid = coalesce(to_regclass($1), to_regclass($2))`;
+const columnsSql = `SELECT quote_ident(name) AS sql, format_type(f.oid, -1) AS type,
+    attgenerated <> '' OR attidentity = 'a' AS is_generated
   FROM unnest($2::text[], $3::oid[]) WITH ORDINALITY f(name, oid, place)
-  JOIN pg_attribute ON attrelid = $1::regclass AND attname = name ORDER BY place`;
+  LEFT JOIN pg_attribute ON attrelid = $1::regclass AND attname = name ORDER BY place`;
 
 /** Throws OPTION_INVALID for an unsuitable table. */
-export async function readDefinition({ query, parserOf }: Connection, name: string): Promise<Definition> {
-  const [table] = (await query(tableSql, [name])).rows;
-  if (table === undefined) throw unsuitable(name, "it doesn't exist in the search path");
-  if (table.is_replica === "t") throw unsuitable(name, "the database is a replica, which may be behind");
-  if (table.key === null)
-    throw unsuitable(
-      name,
-      "it needs a primary key of one column that is neither generated nor case-insensitive",
-    );
-  // A result names the base type of a domain.
-  const { fields } = await query(`SELECT * FROM ${table.sql} LIMIT 0`);
-  const values = [table.sql, fields.map(({ name }) => name), fields.map(({ dataTypeID }) => dataTypeID)];
-  const columns = new Map<string, Column>();
-  for (const { name, oid, sql, type, atttypmod, is_writable } of (await query(columnsSql, values)).rows) {
-    const lengthMax = Number(atttypmod) < 0 ? Infinity : Number(atttypmod) - 4;
-    columns.set(name!, {
-      sql: sql!,
-      oid: Number(oid),
-      type: type!,
-      lengthMax,
-      isWritable: is_writable === "t",
-    });
-  }
-  const key = columns.get(table.key!)!;
+export async function readDefinition(
+  connection: Connection,
+  name: string,
+  valueName?: string,
+): Promise<Definition> {
+  // The exact name comes first, because ORMs create names such as `Cart`.
+  const exactName = name.includes('"') ? name : `"${name.replaceAll(".", '"."')}"`;
+  const [table] = (await connection.query(tableSql, [exactName, name])).rows;
+  if (table === undefined) refuseTable(name, "it doesn't exist in the search path");
+  if (table.is_replica === "t") refuseTable(name, "the database is a replica, which may be behind");
+  const all = await readColumns(connection, table.sql!, table.key);
+  const key = all.find((column) => column.name === table.key);
+  if (key === undefined)
+    refuseTable(name, "it needs a primary key of one column that is neither generated nor case-insensitive");
   if (!Object.hasOwn(spellings, key.type))
-    throw unsuitable(
-      name,
-      `its key has the type ${key.type}, but must be an integer, text, a UUID or a date`,
-    );
-  return {
-    sql: table.sql!,
-    columns,
-    keyName: table.key!,
-    key,
-    hasDroppedColumns: table.has_dropped === "t",
-    parserOf,
-  };
+    refuseTable(name, `its key has the type ${key.type}, but must be an integer, text, a UUID or a date`);
+  const value = all.find((column) => column.name === valueName);
+  if (valueName !== undefined && !value?.isWritable)
+    refuseTable(name, `it has no column ${described(valueName)} that can be written`);
+  const columns = new Map((value ? [key, value] : all).map((column) => [column.name, column]));
+  const { parserOf } = connection;
+  return { sql: table.sql!, key, value, columns, hasDroppedColumns: table.has_dropped === "t", parserOf };
 }
 
-export function unsuitable(name: string, why: string): RingcacheError {
-  return new RingcacheError("OPTION_INVALID", `postgresTable can't use ${described(name)}: ${why}`);
+/** Takes the types from a result, which names the base type of a domain. */
+async function readColumns({ query }: Connection, table: string, keyName: unknown): Promise<Column[]> {
+  const { fields } = await query(`SELECT * FROM ${table} LIMIT 0`);
+  const values = [table, fields.map(({ name }) => name), fields.map(({ dataTypeID }) => dataTypeID)];
+  return (await query(columnsSql, values)).rows.map(({ sql, type, is_generated }, i) => {
+    const { name, dataTypeID: oid, dataTypeModifier } = fields[i]!;
+    const lengthMax = dataTypeModifier < 0 ? Infinity : dataTypeModifier - 4;
+    const isWritable = is_generated !== "t" && name !== keyName;
+    return { name, sql: sql!, oid, type: type!, lengthMax, isWritable };
+  });
 }
 
-/** Whether the result of a `SELECT *` still has these columns. */
+export function refuseTable(name: string, why: string): never {
+  throw new RingcacheError("OPTION_INVALID", `postgresTable can't use ${described(name)}: ${why}`);
+}
+
+/** Whether a query's result still has the definition's columns. */
 export function matches({ columns }: Definition, { fields }: TextResult): boolean {
-  return (
-    fields.length === columns.size &&
-    fields.every(({ name, dataTypeID }) => columns.get(name)?.oid === dataTypeID)
-  );
+  const isKnown = fields.every(({ name, dataTypeID }) => columns.get(name)?.oid === dataTypeID);
+  return isKnown && fields.length === columns.size;
 }
 
-/** Returns PostgreSQL's spelling of a key, or undefined if the column can't hold it. */
-type Spelling = (key: string, column: Column) => string | undefined;
-
-function integerOf(bits?: number): Spelling {
-  return (key) => {
-    const value = /^[+-]?\d{1,1000}$/.test(key) ? BigInt(key) : undefined;
-    return value !== undefined && (bits === undefined || BigInt.asIntN(bits, value) === value)
-      ? `${value}`
-      : undefined;
-  };
-}
-
-const textOf: Spelling = (key, { lengthMax }) =>
-  key === "" || key.includes("\0") || (key.length > lengthMax && [...key].length > lengthMax)
-    ? undefined
-    : key;
-
-/** By type. Two spellings of a key would be two entries for one row. */
-const spellings: Readonly<Record<string, Spelling>> = {
-  smallint: integerOf(16),
-  integer: integerOf(32),
-  bigint: integerOf(64),
-  numeric: (key, column) => integerOf()(key.replace(/\.0*$/, ""), column),
-  text: textOf,
-  "character varying": textOf,
-  bpchar: (key, column) => textOf(key.replace(/(?<! ) +$/, ""), column),
-  uuid: (key) =>
-    /^\{?([\da-f]{8})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{12})\}?$/
-      .exec(key.toLowerCase())
-      ?.slice(1)
-      .join("-"),
-  date: (key) =>
-    /^(?!0000)\d{4}-\d\d-\d\d$/.test(key) && dateOf(key).toJSON()?.startsWith(key) ? key : undefined,
-};
-
-/** Throws KEY_INVALID. */
-export function keyOf({ key: column, sql }: Definition, key: string): string {
-  const spelled = spellings[column.type]!(key, column);
+/** Returns the only spelling of a key. Throws KEY_INVALID. */
+export function keyOf({ key: { sql: column, type, lengthMax }, sql }: Definition, key: string): string {
+  const spelled = spellings[type]!(key, lengthMax);
   if (spelled !== undefined) return spelled;
-  const message = `${described(key)} can't be a key of ${sql}, whose column ${column.sql} has the type ${column.type}`;
+  const message = `${described(key)} can't be a key of ${sql}, whose column ${column} has the type ${type}`;
   throw new RingcacheError("KEY_INVALID", message);
 }

@@ -10,9 +10,12 @@ export interface TablePool {
 }
 
 /** @internal Every value is PostgreSQL's text, so that it doesn't depend on the application's parsers. */
+export type TextRow = Readonly<Record<string, string | null>>;
+
+/** @internal */
 export interface TextResult {
-  readonly rows: readonly Record<string, string | null>[];
-  readonly fields: readonly { readonly name: string; readonly dataTypeID: number }[];
+  readonly rows: readonly TextRow[];
+  readonly fields: readonly { name: string; dataTypeID: number; dataTypeModifier: number }[];
 }
 
 /** @internal */
