@@ -22,8 +22,8 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON ${versions} TO ${grantee};
 `;
   return `CREATE SCHEMA IF NOT EXISTS ringcache_store;
 CREATE TABLE IF NOT EXISTS ${versions} (
-  name text COLLATE "C", key text COLLATE "C", version numeric NOT NULL, saved_on date NOT NULL DEFAULT current_date,
-  PRIMARY KEY (name, key)
+  name text COLLATE "C", key text COLLATE "C", version numeric NOT NULL, previous numeric NOT NULL DEFAULT 0,
+  saved_on date NOT NULL DEFAULT current_date, PRIMARY KEY (name, key)
 );
 CREATE INDEX IF NOT EXISTS versions_saved_on ON ${versions} (saved_on);
 ${role === undefined ? "" : grants}`;
@@ -51,20 +51,16 @@ export async function raiseVersions(
   name: string,
   changes: readonly UnsavedChange<unknown>[],
 ): Promise<Map<string, bigint>> {
-  const keys = changes.map(({ key }) => key);
-  const locked = await query(
-    `INSERT INTO ${versions} SELECT $1, unnest($2::text[]), 0
-     ON CONFLICT (name, key) DO UPDATE SET saved_on = current_date RETURNING key, version`,
-    [name, keys],
+  // `RETURNING` sees only the new row, so that keeps the previous version.
+  const raised = await query(
+    `INSERT INTO ${versions} AS v SELECT $1, * FROM unnest($2::text[], $3::numeric[]) ON CONFLICT (name, key)
+     DO UPDATE SET previous = v.version, version = greatest(v.version, excluded.version), saved_on = current_date
+     RETURNING key, previous`,
+    [name, changes.map(({ key }) => key), changes.map(({ version }) => version)],
   );
-  const before = new Map(locked.rows.map(({ key, version }) => [key!, BigInt(version!)]));
+  const before = new Map(raised.rows.map(({ key, previous }) => [key!, BigInt(previous!)]));
   // A later statement than the lock, so it sees every pruning that has removed one of these keys.
-  const { rows } = await query(
-    `WITH raised AS (UPDATE ${versions} v SET version = c.version FROM unnest($2::text[], $3::numeric[]) c(key, version)
-       WHERE name = $1 AND v.key = c.key AND v.version < c.version)
-     SELECT version FROM ${versions} WHERE name = ''`,
-    [name, keys, changes.map(({ version }) => version)],
-  );
+  const { rows } = await query(`SELECT version FROM ${versions} WHERE name = '' AND key = ''`);
   const pruned = BigInt(rows[0]?.version ?? 0);
   if (changes.some(({ key, version }) => before.get(key) === 0n && BigInt(version) <= pruned))
     throw new Error(`the write is over ${keptDays} days old, and may be outdated: repeat or discard it`);
@@ -76,7 +72,7 @@ export async function pruneVersions({ query }: Connection): Promise<void> {
   await query(
     `WITH pruned AS (DELETE FROM ${versions} WHERE ctid = ANY (ARRAY(
        SELECT ctid FROM ${versions} WHERE saved_on < current_date - ${keptDays} AND version < $1 AND name <> ''
-       LIMIT 1000 FOR UPDATE SKIP LOCKED)) RETURNING version)
+       ORDER BY saved_on LIMIT 1000 FOR UPDATE SKIP LOCKED)) RETURNING version)
      INSERT INTO ${versions} AS v SELECT '', '', max(version) FROM pruned HAVING count(*) > 0
      ON CONFLICT (name, key) DO UPDATE SET version = greatest(v.version, excluded.version)`,
     [tokenAtTime(1_000 * Math.floor(systemRuntime.wallMs() - keptDays * 86_400_000))],
