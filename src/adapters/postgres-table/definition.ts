@@ -24,11 +24,9 @@ export interface Definition extends Pick<Connection, "parserOf"> {
   readonly value: Column | undefined;
   /** The columns that queries return: all, or only `key` and `value`. */
   readonly columns: ReadonlyMap<string, Column>;
-  readonly hasDroppedColumns: boolean;
 }
 
 const tableSql = `SELECT format('%I.%I', nspname, relname) AS sql, pg_is_in_recovery() AS is_replica,
-    EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attisdropped) AS has_dropped,
     (SELECT attname FROM pg_constraint JOIN pg_attribute ON attrelid = conrelid AND conkey = ARRAY[attnum]
       LEFT JOIN pg_collation o ON o.oid = attcollation
       WHERE conrelid = c.oid AND contype = 'p' AND attgenerated = '' AND collisdeterministic IS NOT FALSE) AS key
@@ -61,7 +59,7 @@ export async function readDefinition(
     refuseTable(name, `it has no column ${described(valueName)} that can be written`);
   const columns = new Map((value ? [key, value] : all).map((column) => [column.name, column]));
   const { parserOf } = connection;
-  return { sql: table.sql!, key, value, columns, hasDroppedColumns: table.has_dropped === "t", parserOf };
+  return { sql: table.sql!, key, value, columns, parserOf };
 }
 
 /** Takes the types from a result, which names the base type of a domain. */

@@ -59,7 +59,7 @@ class PostgresTable implements Table<unknown> {
   }
 
   prepare(isWrite: boolean): Promise<void> | undefined {
-    if (isWrite) return this.#hasVersions ? undefined : this.refresh();
+    if (isWrite) return this.#hasVersions ? this.#reading : this.refresh();
     if (this.definition !== undefined) return undefined;
     return this.refresh().catch((error) => {
       // A role that only reads needs no versions.
@@ -87,6 +87,12 @@ class PostgresTable implements Table<unknown> {
 
   keyOf(key: string): string {
     return keyOf(this.definition, key);
+  }
+
+  hasColumnsOf(value: unknown): boolean {
+    if (!this.hasRows) return true;
+    const [names, { columns }] = [Object.keys(value as object), this.definition];
+    return names.length === columns.size && names.every((name) => columns.has(name));
   }
 
   merge(key: string, value: unknown, before?: unknown): unknown {

@@ -68,10 +68,10 @@ function groupsOf(definition: Definition, changes: Changes, current: TextResult)
   const groups = new Map<string, Group>();
   for (const { key, value } of changes) {
     const row = definition.value ? { [definition.value.name]: value } : (value as Row);
-    // A column that has been renamed must not lose its writes silently.
-    const unknown = Object.keys(row).find((name) => !definition.columns.has(name));
-    if (unknown !== undefined && !definition.hasDroppedColumns) refuseColumn(definition, unknown);
     const columns = writable.filter(({ name }) => Object.hasOwn(row, name));
+    // An unknown column has been dropped, unless the row lacks one that may be its new name.
+    const unknown = Object.keys(row).find((name) => !definition.columns.has(name));
+    if (unknown !== undefined && columns.length < writable.length) refuseColumn(definition, unknown);
     const id = columns.map(({ sql }) => sql).join();
     const group = groups.get(id) ?? { columns, rows: [] };
     const textIn = (one: Column) => parameterOf(definition, one, row[one.name], texts.get(key)?.[one.name]);

@@ -1,5 +1,4 @@
 /** A cache that reads through to the application's `load`, and writes behind to its `save`. */
-import { types } from "node:util";
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive } from "../../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../../config/options.ts";
@@ -14,14 +13,8 @@ import { Updates } from "../updates/updates.ts";
 import { BackedScope } from "./backed-scope.ts";
 import { clear, discardsWith, type ForgetOptions, forget } from "./dropping.ts";
 import { absent, Loader } from "./loader.ts";
-import {
-  type BackedCacheOptions,
-  type BackedKey,
-  backedRulesOf,
-  fullNameOf,
-  refuseSave,
-  type Table,
-} from "./options.ts";
+import { merging, otherColumns } from "./merging.ts";
+import { type BackedCacheOptions, type BackedKey, backedRulesOf, fullNameOf, refuseSave } from "./options.ts";
 import { Writer } from "./writer.ts";
 
 /** Names the `Cache` method that returns a {@link BackedCache}. Shared by all copies of this package. */
@@ -78,7 +71,7 @@ export class BackedCache<V = unknown> {
     const preparing = this.#prepare(false, call);
     if (preparing !== undefined) await preparing;
     const name = scope.nameOf(key);
-    const cached = scope.counts.read(await read(scope, name, call, readRules));
+    const cached = await this.#read(name, call);
     if (cached !== undefined) return cached === negative ? undefined : cached;
     return (await scope.within(this.#loader.load([name])[0]!, call)).value;
   }
@@ -107,16 +100,15 @@ export class BackedCache<V = unknown> {
     checkCall(call, "set");
     const { codec, rules } = this.#scope;
     const { table } = rules;
-    await this.#write(key, call, (name, writer) => {
+    await this.#writeBeforeClose(key, call, (name, writer) => {
       const encoded = codec.encode(table === undefined ? value : table.merge(name, value));
+      if (table?.hasRows !== true) return writer.replace(name, encoded, call);
       // A row keeps the columns that the value omits, which this process may not even know.
-      const isPartial = table?.hasRows === true;
-      return writer.inSequence(name, !isPartial, async (own) => {
-        const { stored } = await writer.store(name, encoded, isPartial ? { if: "absent" } : {}, call, own);
-        if (stored || !isPartial) return stored;
-        // The caller may have changed its value meanwhile.
-        const columns = codec.decodeRetained(encoded.bytes, name);
-        const next: Next<V> = () => (own.successor === undefined ? columns : undefined);
+      const row = codec.decodeRetained(encoded.bytes, name);
+      return writer.inSequence(name, false, async (own) => {
+        const mayBeNew = own.successor === undefined && table.hasColumnsOf(row);
+        if (mayBeNew && (await writer.store(name, encoded, { if: "absent" }, call, own)).stored) return true;
+        const next: Next<V> = () => (own.successor === undefined ? row : undefined);
         return (await this.#update(name, next, call)) !== undefined;
       });
     });
@@ -125,9 +117,7 @@ export class BackedCache<V = unknown> {
   /** Deletes the value. `save` gets a change without one. */
   async delete(key: BackedKey, call?: CallOptions): Promise<void> {
     checkCall(call, "delete");
-    await this.#write(key, call, (name, writer) =>
-      writer.inSequence(name, true, async (own) => (await writer.store(name, absent, {}, call, own)).stored),
-    );
+    await this.#writeBeforeClose(key, call, (name, writer) => writer.replace(name, absent, call));
   }
 
   /**
@@ -185,7 +175,7 @@ export class BackedCache<V = unknown> {
     const scope = this.#scope;
     const preparing = this.#prepare(false, options);
     if (preparing !== undefined) await preparing;
-    return await forget(scope, scope.key(scope.nameOf(key)), discards, options);
+    return await forget(scope, scope.nameOf(key), discards, options);
   }
 
   /** Like `forget`, for all entries of this backed cache. It deletes nothing from the database. */
@@ -220,6 +210,21 @@ export class BackedCache<V = unknown> {
     return preparing && this.#scope.within(preparing, call);
   }
 
+  /** `close` waits for such a write, even for one of a table that is waiting for the database. */
+  async #writeBeforeClose(
+    key: BackedKey,
+    call: CallOptions | undefined,
+    write: (name: string, writer: Writer<V>) => Promise<void>,
+  ): Promise<void> {
+    const { writes } = this.#scope.host.unsaved;
+    writes.count++;
+    try {
+      await this.#write(key, call, write);
+    } finally {
+      writes.ended();
+    }
+  }
+
   /** Starts `write` synchronously if it can, so that calls take effect in their order. */
   #write<T>(
     key: BackedKey,
@@ -230,19 +235,42 @@ export class BackedCache<V = unknown> {
     const writer = this.#writer ?? refuseSave();
     const { table } = scope.rules;
     if (table === undefined) return write(scope.nameOf(key), writer);
-    const attempt = async (): Promise<T> => await write(scope.nameOf(key), writer);
-    return (this.#prepare(true, call)?.then(attempt) ?? attempt()).catch(async (error) => {
-      // The value may have a column that has just been added.
-      if (error?.code !== "FIELD_INVALID") throw error;
-      await scope.within(table.refresh(), call);
-      return await attempt();
-    });
+    const attempt = (): Promise<T> => write(scope.nameOf(key), writer);
+    // The value may have a column that has just been added. Later writes wait for the same refresh.
+    const retry = (error: unknown): Promise<T> => {
+      if (Object(error).code !== "FIELD_INVALID") throw error;
+      return scope.within(table.refresh(), call).then(attempt);
+    };
+    const first = (): Promise<T> => {
+      try {
+        return attempt().catch(retry);
+      } catch (error) {
+        return retry(error);
+      }
+    };
+    return this.#prepare(true, call)?.then(first) ?? first();
   }
 
   #update(name: string, next: Next<V>, call: CallOptions | undefined): Promise<V | undefined> {
     const { host, rules } = this.#scope;
-    const merged = rules.table?.hasRows === true ? merging(rules.table, name, next) : next;
-    return keptAlive(host.runtime, this.#updates.update(name, merged, call));
+    const { table } = rules;
+    if (table?.hasRows !== true) return keptAlive(host.runtime, this.#updates.update(name, next, call));
+    const update = (isChecked: boolean): Promise<V | undefined> =>
+      keptAlive(host.runtime, this.#updates.update(name, merging(table, name, next, isChecked), call));
+    return update(true).catch(async (error) => {
+      if (error !== otherColumns) throw error;
+      await forget(this.#scope, name, false, call);
+      return await update(false);
+    });
+  }
+
+  /** Undefined for a miss. A saved row that was cached before its table gained or lost a column is dropped. */
+  async #read(name: string, call: CallOptions | undefined): Promise<V | Negative | undefined> {
+    const scope = this.#scope;
+    const cached = await read(scope, name, call, readRules);
+    const isOutdated =
+      cached !== undefined && cached !== negative && scope.rules.table?.hasColumnsOf(cached) === false;
+    return scope.counts.read(isOutdated && (await forget(scope, name, false, call)) ? undefined : cached);
   }
 
   async #getChunk(
@@ -254,7 +282,7 @@ export class BackedCache<V = unknown> {
     const reads = await Promise.allSettled(
       keys.map(async (key) => {
         const name = scope.nameOf(key);
-        return { name, value: scope.counts.read(await read(scope, name, call, readRules)) };
+        return { name, value: await this.#read(name, call) };
       }),
     );
     const misses = reads.flatMap((one) =>
@@ -269,18 +297,4 @@ export class BackedCache<V = unknown> {
         results.set(String(keys[i]), outcome.value.value as V);
     }
   }
-}
-
-/** Makes a callback's result keep the columns that it omits. */
-function merging<V>(table: Table<V>, name: string, next: Next<V>): Next<V> {
-  const merge = (before: V | undefined, value: V | undefined): V | undefined =>
-    value === undefined ? undefined : table.merge(name, value, before);
-  // Updates batch the callbacks that aren't async functions.
-  if (types.isAsyncFunction(next)) return async (before) => merge(before, await next(before));
-  return (before) => {
-    const result = next(before) as PromiseLike<V | undefined>;
-    return typeof result?.then === "function"
-      ? result.then((value) => merge(before, value))
-      : merge(before, result as V | undefined);
-  };
 }

@@ -26,10 +26,11 @@ export function discardsWith(options: ForgetOptions, method: string): boolean {
 
 export async function forget<V>(
   scope: BackedScope<V>,
-  key: Buffer,
+  name: string,
   discards: boolean,
-  call: CallOptions,
+  call: CallOptions | undefined,
 ): Promise<boolean> {
+  const key = scope.key(name);
   const write = discards ? await findUnsaved(scope, key, call) : undefined;
   if (write !== undefined) await discard(scope, key, write, call);
   return await scope.execute(ofKey(Code.forgetSaved, key), isOne, call);
@@ -62,7 +63,7 @@ function discard<V>(
   scope: BackedScope<V>,
   key: Buffer,
   { version }: UnsavedWrite,
-  call: CallOptions,
+  call: CallOptions | undefined,
 ): Promise<boolean> {
   return scope.execute(markSavedOf(key, version, fromNow(1)), isOne, call);
 }

@@ -35,6 +35,8 @@ export interface Table<V> {
   refresh(): Promise<unknown>;
   /** The only spelling of the key. Throws KEY_INVALID. */
   keyOf(key: string): string;
+  /** Whether a row has exactly the table's columns. Always true without {@link hasRows}. */
+  hasColumnsOf(value: V): boolean;
   /** The row that results from writing `value`. Throws FIELD_INVALID. */
   merge(key: string, value: V, before?: V): V;
 }

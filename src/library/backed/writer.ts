@@ -18,7 +18,8 @@ const retryMsMax = 500;
 
 /** The unfinished `set` and `delete` calls of a key, since the last one that replaces the whole value. */
 export interface Sequence {
-  count: number;
+  /** A call that changes only some columns waits for this one. */
+  last?: Promise<unknown>;
   /** A later call that replaces the value. It stands in for those that would have to be repeated, and would then undo it. */
   successor?: Promise<unknown>;
 }
@@ -33,22 +34,32 @@ export class Writer<V> {
     this.saver = Saver.of(scope);
   }
 
-  /** Runs a `set` or `delete`, so that it takes effect before later ones even if it isn't awaited. */
+  /** Stores the whole value, or a delete. */
+  replace(name: string, encoded: Encoded, call: CallOptions | undefined): Promise<void> {
+    return this.inSequence(
+      name,
+      true,
+      async (own) => (await this.store(name, encoded, {}, call, own)).stored,
+    );
+  }
+
+  /** Runs a `set` or `delete`, so that it takes effect before later ones even if it isn't awaited. `write` returns false if it has yielded. */
   async inSequence(
     name: string,
     replaces: boolean,
     write: (own: Sequence) => Promise<boolean>,
   ): Promise<void> {
     const earlier = this.#sequences.get(name);
-    const own = earlier === undefined || replaces ? { count: 0 } : earlier;
-    const written = write(own).then((isStored) => isStored || (own as Sequence).successor);
+    const own: Sequence = earlier === undefined || replaces ? {} : earlier;
+    const start = (): Promise<unknown> => write(own).then((isStored) => isStored || own.successor);
+    const written = own.last?.then(start, start) ?? start();
     if (earlier !== undefined && replaces) earlier.successor = written;
+    own.last = written;
     this.#sequences.set(name, own);
-    own.count++;
     try {
       await written;
     } finally {
-      if (--own.count === 0 && this.#sequences.get(name) === own) this.#sequences.delete(name);
+      if (this.#sequences.get(name)?.last === written) this.#sequences.delete(name);
     }
   }
 

@@ -110,8 +110,12 @@ describe.each(["sharedCache", "createCache"])("with %s", (open) => {
 
   test.each([
     open === "createCache"
-      ? ["close()", "await cache.close();", undefined]
-      : ["a listener of SIGTERM", `process.on("SIGTERM", () => process.exit()); serve();`, "SIGTERM"],
+      ? (["close()", "await cache.close();", undefined] as const)
+      : ([
+          "a listener of SIGTERM",
+          `process.on("SIGTERM", () => process.exit()); serve();`,
+          "SIGTERM",
+        ] as const),
   ] as const)("%s waits for an import that is saved row by row for over 10 s", async (_, code, signal) => {
     const importing = `const rows = define(() => sleep(5), "1s");
       await Promise.all(Array.from({ length: 2_000 }, (_, i) => rows.set(String(i), i)));`;

@@ -379,8 +379,38 @@ describe("columns", () => {
     expect([await old.get(1), await old.get(2)]).toEqual([1, 2].map((id) => ({ id, n: id })));
   });
 
+  test("a row that was cached before a column was added is loaded again, instead of being updated without it", async () => {
+    const table = await create("id int PRIMARY KEY", "1", "2");
+    await open(table).getMany([1, 2]);
+    await pool.query(`ALTER TABLE ${table} ADD n int DEFAULT 41`);
+    const next = open<{ n?: number }>(table);
+    expect(await next.get(1)).toEqual({ id: 1, n: 41 });
+    expect(await next.update(2, (row) => ({ n: (row!.n ?? 0) + 1 }))).toEqual({ id: 2, n: 42 });
+  });
+
+  test("a set of some columns of an uncached row leaves the others readable", async () => {
+    const rows = open(await create("id int PRIMARY KEY, n int, note text", "1, 41, 'a'"));
+    await rows.set(1, { note: "b" });
+    expect(await rows.get(1)).toEqual({ id: 1, n: 41, note: "b" });
+  });
+
+  test("unawaited writes take effect in their order and before close, even if one has a new column", async () => {
+    const table = await create("id int PRIMARY KEY, note text", "1, 'a'", "2, 'a'");
+    const rows = open(table);
+    await rows.set(3, { note: "a" });
+    await pool.query(`ALTER TABLE ${table} ADD extra int`);
+    const writes = [rows.set(1, { note: "first", extra: 1 }), rows.set(1, { note: "second" })];
+    writes.push(rows.set(2, { extra: 1 }), rows.delete(2), rows.delete(3), rows.set(3, { extra: 3 }));
+    await Promise.all([cache.close(), ...writes]);
+    expect(await all(table)).toEqual([
+      { id: 1, note: "second", extra: 1 },
+      { id: 3, note: null, extra: 3 },
+    ]);
+  });
+
   test("a write to a column that is then renamed fails its save instead of being lost", async () => {
-    const table = await create("id int PRIMARY KEY, a int");
+    const table = await create("id int PRIMARY KEY, a int, gone int");
+    await pool.query(`ALTER TABLE ${table} DROP gone`);
     const rows = open(table);
     await rows.set(1, { a: 1 });
     await pool.query(`ALTER TABLE ${table} RENAME a TO b`);
