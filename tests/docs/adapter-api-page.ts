@@ -1,6 +1,7 @@
 /** Generates `docs/reference/adapter-api.md` from the adapters' built type declarations. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { withoutInternals } from "../../scripts/bundle/public-api.mjs";
 import { chapterOf, declarationOf, onOneLine } from "./api-page.ts";
 
 /** For each entry point, the declarations that applications use, by module. `new` selects only a class's constructor. */
@@ -46,7 +47,7 @@ export function adapterChapters(root: string): string[] {
     `## ringcache/${entryPoint}`,
     "",
     ...Object.entries(modules).flatMap(([module, names]) => {
-      const source = readFileSync(join(root, "build", `${module}.d.ts`), "utf8");
+      const source = withoutInternals(readFileSync(join(root, "build", `${module}.d.ts`), "utf8"));
       return names.flatMap((name) => sectionOf(name, source));
     }),
   ]);

@@ -5,7 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { ThreadsApp } from "../library/lifecycle/threads-app.ts";
-import { Cluster } from "../support/processes/node-process.ts";
+import { ask } from "../support/command.ts";
+import { Cluster, NodeProcess } from "../support/processes/node-process.ts";
 import { startNatsServer } from "../support/servers/nats.ts";
 import { folder } from "../support/servers/test-store.ts";
 import { SharedProcess } from "../support/shared-process.ts";
@@ -136,6 +137,37 @@ test("contended updates with slow callbacks in both releases all count", async (
     await Promise.all(${list}.flatMap((key) => [1, 2, 3, 4].map(() => cache.update(key, next))));`;
   await Promise.all(all.map((child) => child.run(addFour)));
   expect(await client.run(`return Promise.all(${list}.map((key) => cache.get(key)))`)).toEqual(each(16));
+});
+
+test("a backed cache's versions rise through a rolling upgrade, and its new methods work on the last release's partitions", async () => {
+  const { old, oldClient, member, client, all } = await mixedCluster();
+  const define = `
+    const { backedCache } = await import("ringcache/store");
+    globalThis.saved = [];
+    globalThis.rows = backedCache(cache, "rows", { load: () => new Map(), save: (changes) => saved.push(...changes), delay: "1h" });`;
+  for (const child of all) await child.run(define);
+  const setAll = `await Promise.all(${list}.map((key) => rows.set(key, 1)));`;
+  const versionsIn = (child: SharedProcess, flush = "rows.flush()") =>
+    child.run<string[]>(`saved.length = 0; ${setAll} await ${flush};
+      return ${list}.map((key) => saved.find((change) => change.key === key).version)`);
+  const flushEach = `Promise.all(${list}.map((key) => rows.flush(key)))`;
+  const rounds = [await versionsIn(old), await versionsIn(client, flushEach), await versionsIn(oldClient)];
+  await old.run(setAll);
+  await client.run('await rows.forget("key:0", { discard: true }); await rows.clear({ discard: true })');
+  expect(await old.run(`return (await rows.getMany(${list})).size`)).toBe(0);
+  rounds.push(await versionsIn(member));
+  for (const child of [oldClient, old]) await child.run("await cache.close()");
+  const { coordination } = JSON.parse(await member.run("return process.argv[2]"));
+  const server = new NodeProcess({ node: "server", nats: coordination, args: ["--partitions", "8"] });
+  onTestFinished(async () => void (await server.kill()));
+  const url = `http://127.0.0.1:${(await server.serving()).httpPort}`;
+  await expect.poll(async () => (await ask(["upgrade", "finish", "--url", url])).code).toBe(0);
+  await expect.poll(() => member.run("return (await cache.status()).feature_level")).toBe(10);
+  rounds.push(await versionsIn(client));
+  for (const [i] of keys.entries()) {
+    const versions = rounds.map((round) => round[i]!);
+    expect([...new Set(versions)].sort()).toEqual(versions);
+  }
 });
 
 test("both releases count in the same rate-limit windows, exactly and with a tolerance", async () => {
