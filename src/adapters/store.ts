@@ -22,9 +22,8 @@ interface Backable<V> {
 }
 
 /**
- * Returns a cache that reads through to `load` and writes behind to `save`. An acknowledged write reaches the database, or
- * stays in the cluster until it can, and no read returns an older value. Processes that use the same `name` share the
- * entries, and any of them may save one. Values use the serializer of `cache`. Throws OPTION_INVALID and TTL_INVALID.
+ * Returns a cache that reads through to `load` and writes behind to `save`. Processes that use the same `name` share the
+ * entries, and any of them may save one. Throws OPTION_INVALID and TTL_INVALID.
  *
  * @example
  * const rows = new Map();

@@ -161,7 +161,7 @@ test("a backed cache's versions rise through a rolling upgrade, and its new meth
   const server = new NodeProcess({ node: "server", nats: coordination, args: ["--partitions", "8"] });
   onTestFinished(async () => void (await server.kill()));
   const url = `http://127.0.0.1:${(await server.serving()).httpPort}`;
-  await expect.poll(async () => (await ask(["upgrade", "finish", "--url", url])).code).toBe(0);
+  await expect.poll(async () => (await ask(["upgrade", "--finish", "--url", url])).code).toBe(0);
   await expect.poll(() => member.run("return (await cache.status()).feature_level")).toBe(10);
   rounds.push(await versionsIn(client));
   for (const [i] of keys.entries()) {

@@ -15,6 +15,9 @@ type Text = readonly [oid: number, text: string];
 /** The stored form of a column's value. */
 type Cell = Text | string | number | bigint | boolean | null;
 
+/** Precedes a stored row or {@link Text}. It never occurs in UTF-8, so neither is taken for another backed cache's JSON. */
+const objectMark = 0xc0;
+
 /** The text from which an object was parsed. */
 const origins = new WeakMap<object, Text>();
 
@@ -25,18 +28,23 @@ export function serializerOf(table: { readonly definition: Definition }): Serial
   return {
     encode(value) {
       const { definition } = table;
-      if (definition.value) return jsonSerializer.encode(cellOf(definition, definition.value.name, value));
+      if (definition.value) return bytesOf(cellOf(definition, definition.value.name, value));
       const cells = { ...(value as Row) };
       for (const name of Object.keys(cells)) {
         if (!definition.columns.has(name) && !cachedNames.has(name)) refuseColumn(definition, name);
         cells[name] = cellOf(definition, name, cells[name]);
       }
-      return jsonSerializer.encode(cells);
+      return bytesOf(cells);
     },
     decode(bytes) {
       const { definition } = table;
-      if (definition.value) return valueIn(definition, jsonSerializer.decode(bytes) as Cell);
-      const row = jsonSerializer.decode(bytes) as Row;
+      const stored = jsonSerializer.decode(bytes[0] === objectMark ? bytes.subarray(1) : bytes);
+      if (isObject(stored) !== (bytes[0] === objectMark) || isPlainObject(stored) === !!definition.value) {
+        const message = `an entry of ${definition.sql} is from another kind of backed cache with this name: call clear(), or use a new name`;
+        throw new RingcacheError("VALUE_UNDECODABLE", message);
+      }
+      if (definition.value) return valueIn(definition, stored as Cell);
+      const row = stored as Row;
       for (const name of Object.keys(row)) {
         if (!definition.columns.has(name)) cachedNames.add(name);
         row[name] = valueIn(definition, row[name] as Cell);
@@ -44,6 +52,11 @@ export function serializerOf(table: { readonly definition: Definition }): Serial
       return row;
     },
   };
+}
+
+function bytesOf(stored: unknown): Uint8Array {
+  const bytes = jsonSerializer.encode(stored);
+  return isObject(stored) ? Buffer.concat([Buffer.of(objectMark), bytes]) : bytes;
 }
 
 /** The row that results from writing `value`. Throws FIELD_INVALID. */

@@ -388,6 +388,17 @@ describe("columns", () => {
     expect(await next.update(2, (row) => ({ n: (row!.n ?? 0) + 1 }))).toEqual({ id: 2, n: 42 });
   });
 
+  test("the entries of another kind of backed cache with the same name are refused instead of misread", async () => {
+    const table = await create("id int PRIMARY KEY, items jsonb", `1, '["a", "b"]'`, "2, '[]'");
+    const load = (keys: string[]) => new Map(keys.map((key) => [key, { id: 1, items: ["a", "b"] }]));
+    const own = backedCache(cache, "same", { load });
+    const rows = backedCache(cache, "same", postgresTable(pool, table));
+    const items = backedCache(cache, "same", postgresTable(pool, table, { column: "items" }));
+    await Promise.all([own.get(1), rows.get(2)]);
+    for (const read of [() => rows.get(1), () => items.get(1), () => items.get(2), () => own.get(2)])
+      await expect(read()).rejects.toMatchObject(failure("VALUE_UNDECODABLE"));
+  });
+
   test("a set of some columns of an uncached row leaves the others readable", async () => {
     const rows = open(await create("id int PRIMARY KEY, n int, note text", "1, 41, 'a'"));
     await rows.set(1, { note: "b" });
