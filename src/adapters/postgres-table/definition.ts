@@ -1,4 +1,5 @@
 /** Reads a table's definition from the catalog. */
+import { crc32 } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
 import { described } from "../../config/options.ts";
 import { spellings } from "./keys.ts";
@@ -19,6 +20,8 @@ export interface Column {
 export interface Definition extends Pick<Connection, "parserOf"> {
   /** The qualified and quoted name. */
   readonly sql: string;
+  /** Identifies the database, the table and the value's column in stored rows. Its first byte never occurs in UTF-8. */
+  readonly mark: Buffer;
   readonly key: Column;
   /** Undefined if the value is the row. */
   readonly value: Column | undefined;
@@ -26,7 +29,7 @@ export interface Definition extends Pick<Connection, "parserOf"> {
   readonly columns: ReadonlyMap<string, Column>;
 }
 
-const tableSql = `SELECT format('%I.%I', nspname, relname) AS sql, pg_is_in_recovery() AS is_replica,
+const tableSql = `SELECT format('%I.%I', nspname, relname) AS sql, pg_is_in_recovery() AS is_replica, current_database(),
     (SELECT attname FROM pg_constraint JOIN pg_attribute ON attrelid = conrelid AND conkey = ARRAY[attnum]
       LEFT JOIN pg_collation o ON o.oid = attcollation
       WHERE conrelid = c.oid AND contype = 'p' AND attgenerated = '' AND collisdeterministic IS NOT FALSE) AS key
@@ -59,7 +62,9 @@ export async function readDefinition(
     refuseTable(name, `it has no column ${described(valueName)} that can be written`);
   const columns = new Map((value ? [key, value] : all).map((column) => [column.name, column]));
   const { parserOf } = connection;
-  return { sql: table.sql!, key, value, columns, parserOf };
+  const mark = Buffer.alloc(5, 0xc0);
+  mark.writeUInt32BE(crc32(`${table.current_database} ${table.sql} ${valueName}`), 1);
+  return { sql: table.sql!, mark, key, value, columns, parserOf };
 }
 
 /** Takes the types from a result, which names the base type of a domain. */

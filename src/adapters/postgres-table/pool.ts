@@ -36,7 +36,7 @@ interface Client {
 const endingCheckMs = 100;
 const asText = { getTypeParser: () => (text: string) => text };
 
-/** @internal After an error, it rolls back any transaction that `work` has begun. */
+/** @internal As `pool.query` does, it closes the connection after an error. That ends any transaction, and lets a script exit between retries. */
 export async function withConnection<T>(
   pool: TablePool,
   work: (connection: Connection) => Promise<T>,
@@ -59,7 +59,7 @@ export async function withConnection<T>(
       parserOf: (oid) => client.getTypeParser(oid, "text"),
     });
   } catch (error) {
-    await client.query({ text: "ROLLBACK" }).catch(broke);
+    broke();
     throw error;
   } finally {
     if (!isBroken) client.off("error", broke);

@@ -12,8 +12,8 @@ import { reasonOf } from "../../library/backed/saving.ts";
 import { type Definition, keyOf, matches, readDefinition, refuseTable } from "./definition.ts";
 import { type Connection, type TablePool, type TextResult, withConnection } from "./pool.ts";
 import { beginSql, commitChanges, keysOf, selectRows } from "./queries.ts";
-import { merged, serializerOf, valuesIn } from "./rows.ts";
-import { ensureVersions } from "./versions.ts";
+import { merged, serializerOf, valuesIn, withoutChanges } from "./rows.ts";
+import { ensureVersions, raiseVersions } from "./versions.ts";
 
 export interface PostgresTableOptions extends Pick<BackedCacheOptions<unknown>, "delay" | "ttl"> {
   /** Makes this column the value, instead of the row. `NULL` then counts as no value, and a `bigint` is a number if that is exact. */
@@ -43,6 +43,7 @@ export function postgresTable<V = Record<string, unknown>>(
 class PostgresTable implements Table<unknown> {
   /** Set by `prepare`. */
   definition!: Definition;
+  readonly id: string;
   readonly hasRows: boolean;
   readonly serializer = serializerOf(this);
   readonly #pool: TablePool;
@@ -55,6 +56,7 @@ class PostgresTable implements Table<unknown> {
     this.#pool = pool;
     this.#name = name;
     this.#column = column;
+    this.id = column === undefined ? name : `${name}.${column}`;
     this.hasRows = column === undefined;
   }
 
@@ -95,6 +97,10 @@ class PostgresTable implements Table<unknown> {
     return names.length === columns.size && names.every((name) => columns.has(name));
   }
 
+  asSaved(bytes: Buffer): Buffer {
+    return withoutChanges(this.definition, bytes);
+  }
+
   merge(key: string, value: unknown, before?: unknown): unknown {
     return this.hasRows ? merged(this.definition, key, value, before) : value;
   }
@@ -110,9 +116,11 @@ class PostgresTable implements Table<unknown> {
     await this.prepare(true);
     const saved = await withConnection(this.#pool, async (connection) => {
       await connection.query(beginSql);
+      const { sql, value: column } = this.definition;
+      const before = await raiseVersions(connection, column ? `${sql}.${column.name}` : sql, changes);
       // From here on, a lock keeps the definition from changing.
       const current = await this.#select(connection, keysOf(changes));
-      return await commitChanges(connection, this.definition, changes, current);
+      return await commitChanges(connection, this.definition, changes, before, current);
     }).catch((error) => {
       // The table of versions, or its schema, may have been dropped.
       if (error?.code === "42P01" || error?.code === "3F000") this.#hasVersions = false;

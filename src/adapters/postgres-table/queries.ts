@@ -1,9 +1,12 @@
 /** The statements on the application's table, whose alias is `t`. */
+
+import { isDeepStrictEqual } from "node:util";
 import type { UnsavedChange } from "../../library/backed/options.ts";
+import { parameterOf, refuseColumn } from "./cells.ts";
 import { type Column, type Definition, keyOf } from "./definition.ts";
 import type { Connection, TextResult } from "./pool.ts";
-import { parameterOf, type Row, refuseColumn, valuesIn } from "./rows.ts";
-import { pruneVersions, raiseVersions } from "./versions.ts";
+import { changedIn, type Row, valuesIn } from "./rows.ts";
+import { pruneVersions } from "./versions.ts";
 
 type Changes = readonly UnsavedChange<unknown>[];
 
@@ -27,22 +30,24 @@ export function selectRows(
   return query(`SELECT ${outputOf(definition)} FROM ${from}`, [keys]);
 }
 
-/** Applies the changes that aren't late to their `current` rows, and commits. Resolves with the new values of those keys. */
+/** Applies the changes that are newer than the versions `before` to their `current` rows, and commits. Resolves with the new values of those keys. */
 export async function commitChanges(
   connection: Connection,
   definition: Definition,
   changes: Changes,
+  before: ReadonlyMap<string, bigint>,
   current: TextResult,
 ): Promise<Map<string, unknown>> {
   const { query } = connection;
-  const { sql, value: column } = definition;
-  const before = await raiseVersions(connection, column ? `${sql}.${column.name}` : sql, changes);
+  // A batch fails sooner, so that finding a locked row in it takes little time.
+  if (changes.length > 1) await query("SET LOCAL lock_timeout = '100ms'");
   const isNewer = (key: string, version = "0"): boolean => BigInt(version) > before.get(key)!;
   const newer = changes.filter(({ key, version }) => isNewer(key, version));
   const written = newer.filter(({ value }) => value !== undefined);
-  const saved = new Map<string, unknown>(newer.map(({ key }) => [key, undefined]));
+  const saved = new Map<string, unknown>();
   const deleteRows = async (some: Changes): Promise<void> => {
-    if (some.length > 0) await query(`DELETE FROM ${sql} t WHERE ${hasKey(definition)}`, [keysOf(some)]);
+    if (some.length > 0)
+      await query(`DELETE FROM ${definition.sql} t WHERE ${hasKey(definition)}`, [keysOf(some)]);
   };
   await deleteRows(written.filter(({ key, deletedVersion }) => isNewer(key, deletedVersion)));
   for (const { columns, rows } of groupsOf(definition, written, current)) {
@@ -52,9 +57,27 @@ export async function commitChanges(
   }
   // After the writes, so that a delete doesn't cascade to a row that no longer references it.
   await deleteRows(newer.filter(({ value }) => value === undefined));
+  const others = newer.filter(({ key }) => !saved.has(key));
+  const found =
+    others.length === 0
+      ? saved
+      : valuesIn(definition, await selectRows(connection, definition, keysOf(others)));
+  for (const { key, value } of others) {
+    if (!reflects(definition, found.get(key), value))
+      throw new Error("a trigger or a policy has skipped the row");
+    saved.set(key, found.get(key));
+  }
   await pruneVersions(connection);
   await query("COMMIT");
   return saved;
+}
+
+/** Whether the table's value has the change, although no statement has returned it. */
+function reflects({ value: column }: Definition, found: unknown, value: unknown): boolean {
+  if (column || found === undefined || value === undefined) return isDeepStrictEqual(found, value);
+  return changedIn(value as Row).every((name) =>
+    isDeepStrictEqual((found as Row)[name], (value as Row)[name]),
+  );
 }
 
 export function keysOf(changes: Changes): string[] {
@@ -68,10 +91,12 @@ function groupsOf(definition: Definition, changes: Changes, current: TextResult)
   const groups = new Map<string, Group>();
   for (const { key, value } of changes) {
     const row = definition.value ? { [definition.value.name]: value } : (value as Row);
-    const columns = writable.filter(({ name }) => Object.hasOwn(row, name));
+    const changed = changedIn(row);
+    const given = writable.filter(({ name }) => Object.hasOwn(row, name));
     // An unknown column has been dropped, unless the row lacks one that may be its new name.
-    const unknown = Object.keys(row).find((name) => !definition.columns.has(name));
-    if (unknown !== undefined && columns.length < writable.length) refuseColumn(definition, unknown);
+    const unknown = changed.find((name) => !definition.columns.has(name));
+    if (unknown !== undefined && given.length < writable.length) refuseColumn(definition, unknown);
+    const columns = texts.has(key) ? given.filter(({ name }) => changed.includes(name)) : given;
     const id = columns.map(({ sql }) => sql).join();
     const group = groups.get(id) ?? { columns, rows: [] };
     const textIn = (one: Column) => parameterOf(definition, one, row[one.name], texts.get(key)?.[one.name]);
@@ -99,7 +124,7 @@ function writeSql(definition: Definition, columns: readonly Column[]): string {
   return `WITH c (${all.map((_, i) => `c${i}`)}) AS (SELECT * FROM unnest(${all.map((_, i) => `$${i + 1}::text[]`)})),
     existing AS (${existing}),
     added AS (INSERT INTO ${sql} AS t (${all.map((column) => column.sql)}) OVERRIDING SYSTEM VALUE SELECT ${values} FROM c
-      WHERE ${values[0]} NOT IN (SELECT ${key.sql} FROM existing) RETURNING ${output})
+      WHERE NOT EXISTS (SELECT FROM ${sql} t WHERE ${isRow}) RETURNING ${output})
     SELECT * FROM existing UNION ALL SELECT * FROM added`;
 }
 

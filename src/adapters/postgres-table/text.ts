@@ -6,6 +6,12 @@ import type { dateOf } from "../../base/runtime.ts";
 export function textOf(value: unknown, type: string): string {
   if (typeof value === "function" || typeof value === "symbol")
     throw new TypeError(`it is a ${typeof value}`);
+  if (
+    /^(smallint|integer|bigint)$/.test(type) &&
+    typeof value !== "object" &&
+    !/^\s*[+-]?\d+\s*$/.test(`${value}`)
+  )
+    throw new TypeError("it is no integer");
   if (isJson(type) && typeof value !== "bigint") return jsonOf(value);
   if (typeof value === "string" && value.includes("\0")) refuseNul();
   if (typeof value !== "object") return Object.is(value, -0) ? "-0" : String(value);
@@ -31,10 +37,18 @@ function objectOf(fields: Record<string, unknown>, type: string): string {
 
 /** `jsonb` refuses half a surrogate pair, so it becomes U+FFFD, as in a text column. */
 function jsonOf(value: unknown): string {
-  return JSON.stringify(value).replace(/\\(?:\\|u0000|ud[89a-f]..)/g, (escaped) => {
+  const json = JSON.stringify(value);
+  if (json.includes("{}")) JSON.stringify(value, refuseEmptied);
+  return json.replace(/\\(?:\\|u0000|ud[89a-f]..)/g, (escaped) => {
     if (escaped === "\\u0000") refuseNul();
     return escaped === "\\\\" ? escaped : "\ufffd";
   });
+}
+
+function refuseEmptied(_: string, value: unknown): unknown {
+  if (types.isMap(value) || types.isSet(value) || types.isPromise(value))
+    throw new TypeError("JSON would turn a Map, a Set or a promise into {}");
+  return value;
 }
 
 function arrayOf(values: readonly unknown[], type: string): string {

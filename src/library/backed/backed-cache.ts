@@ -55,6 +55,7 @@ export class BackedCache<V = unknown> {
         const { storeError } = await scope.within(this.#loader.load([key])[0]!, call);
         if (storeError !== undefined) throw storeError;
       },
+      asSaved: (bytes) => scope.rules.table?.asSaved(bytes) ?? bytes,
       store: (key, encoded, put, call) => this.#writer!.store(key, encoded, put, call),
     });
   }
@@ -133,7 +134,10 @@ export class BackedCache<V = unknown> {
   ): Promise<V | undefined> {
     checkCall(call, "update");
     requireFunction(next, "the second argument of update");
-    return await this.#write(key, call, (name) => this.#update(name, next, call));
+    return await this.#write(key, call, (name) => {
+      const update = (): Promise<V | undefined> => this.#update(name, next, call);
+      return this.#earlierSet(name)?.then(update) ?? update();
+    });
   }
 
   /**
@@ -264,9 +268,16 @@ export class BackedCache<V = unknown> {
     });
   }
 
+  /** A `set` of a row takes several requests, which later calls must not overtake. */
+  #earlierSet(name: string): Promise<unknown> | undefined {
+    return this.#scope.rules.table?.hasRows === true ? this.#writer?.pending(name) : undefined;
+  }
+
   /** Undefined for a miss. A saved row that was cached before its table gained or lost a column is dropped. */
   async #read(name: string, call: CallOptions | undefined): Promise<V | Negative | undefined> {
     const scope = this.#scope;
+    const earlier = this.#earlierSet(name);
+    if (earlier !== undefined) await scope.within(earlier, call);
     const cached = await read(scope, name, call, readRules);
     const isOutdated =
       cached !== undefined && cached !== negative && scope.rules.table?.hasColumnsOf(cached) === false;

@@ -27,6 +27,8 @@ export const tableOption: unique symbol = Symbol.for("ringcache.table");
 export interface Table<V> {
   /** Throws FIELD_INVALID for a value that doesn't fit the table's definition. */
   readonly serializer: Serializer<V>;
+  /** The names of the table and of the value's column. */
+  readonly id: string;
   /** False if one column is the value. */
   readonly hasRows: boolean;
   /** Undefined if the table's definition has been read, which the other members require. */
@@ -37,6 +39,8 @@ export interface Table<V> {
   keyOf(key: string): string;
   /** Whether a row has exactly the table's columns. Always true without {@link hasRows}. */
   hasColumnsOf(value: V): boolean;
+  /** The serialized value of a saved entry, from which an update's changes are counted. */
+  asSaved(bytes: Buffer): Buffer;
   /** The row that results from writing `value`. Throws FIELD_INVALID. */
   merge(key: string, value: V, before?: V): V;
 }

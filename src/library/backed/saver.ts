@@ -51,10 +51,16 @@ export class Saver<V> implements Flushable {
   #loggedAtMs = Number.NEGATIVE_INFINITY;
   #hasWarned = false;
 
-  /** Returns the process's only saver for the scope's name. */
+  /** Returns the process's only saver for the scope's name. Throws OPTION_INVALID. */
   static of<V>(scope: BackedScope<V>): Saver<V> {
     const { host, namespace } = scope;
     const saver = (host.unsaved.savers.get(namespace) as Saver<V> | undefined) ?? new Saver(scope);
+    const [before, table] = [saver.#scope.rules.table, scope.rules.table];
+    if (before && table && before.id !== table.id)
+      throw new RingcacheError(
+        "OPTION_INVALID",
+        `"${namespace}" already names the backed cache of ${before.id}`,
+      );
     saver.#scope = scope;
     host.unsaved.add(namespace, saver);
     host.saveBeforeExit();

@@ -34,6 +34,11 @@ export class Writer<V> {
     this.saver = Saver.of(scope);
   }
 
+  /** Settles when the key's `set` and `delete` calls have. Undefined if there are none. */
+  pending(name: string): Promise<unknown> | undefined {
+    return this.#sequences.get(name)?.last?.catch(() => {});
+  }
+
   /** Stores the whole value, or a delete. */
   replace(name: string, encoded: Encoded, call: CallOptions | undefined): Promise<void> {
     return this.inSequence(

@@ -38,6 +38,8 @@ const batchMsMax = 10;
 export interface Backing {
   /** Loads a missing entry into the cache. */
   load(name: string, call: CallOptions | undefined): Promise<void>;
+  /** The serialized value with which an update of a saved entry begins. */
+  asSaved(bytes: Buffer): Buffer;
   store(name: string, encoded: Encoded, put: Put, call: CallOptions | undefined): Promise<PutResult>;
 }
 
@@ -85,13 +87,19 @@ export class Attempt<V> {
     } finally {
       this.calls = this.#queue.splice(0, count);
     }
-    const found = this.#found;
-    if (this.#backing !== undefined && (found === undefined || found.isStale)) {
+    if (this.#isUnloaded) {
       this.releaseTurn();
-      return await this.#backing.load(name, limit);
+      this.ticket = 0;
+      await this.#backing!.load(name, limit);
+      // Another attempt would come after the calls that have arrived meanwhile.
+      this.#found = await this.#scope.execute(ofKey(Code.find, key), ownFound, limit);
+      if (this.#isUnloaded) return;
     }
-    if (found !== undefined && !found.isStale && !isNegative(found))
-      this.#plain = isPacked(found) ? await codec.unpack(found) : found.value;
+    const found = this.#found;
+    if (found !== undefined && !found.isStale && !isNegative(found)) {
+      const plain = isPacked(found) ? await codec.unpack(found) : found.value;
+      this.#plain = this.#backing === undefined || found.isExempt ? plain : this.#backing.asSaved(plain);
+    }
     const pending = this.#apply();
     if (pending !== undefined) await this.#await(pending, onOverdue);
     if (!(await this.#commit())) return;
@@ -99,6 +107,10 @@ export class Attempt<V> {
       if ("error" in outcome) call.fail(outcome.error);
       else call.succeed(outcome.value);
     }
+  }
+
+  get #isUnloaded(): boolean {
+    return this.#backing !== undefined && this.#found?.isStale !== false;
   }
 
   /** Does nothing if the turn has already ended. */

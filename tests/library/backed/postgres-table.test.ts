@@ -393,10 +393,72 @@ describe("columns", () => {
     const load = (keys: string[]) => new Map(keys.map((key) => [key, { id: 1, items: ["a", "b"] }]));
     const own = backedCache(cache, "same", { load });
     const rows = backedCache(cache, "same", postgresTable(pool, table));
-    const items = backedCache(cache, "same", postgresTable(pool, table, { column: "items" }));
+    const options = postgresTable(pool, table, { column: "items" });
+    expect(() => backedCache(cache, "same", options)).toThrow("already names");
+    const items = backedCache(cache, "same", { ...options, save: undefined as never });
     await Promise.all([own.get(1), rows.get(2)]);
     for (const read of [() => rows.get(1), () => items.get(1), () => items.get(2), () => own.get(2)])
       await expect(read()).rejects.toMatchObject(failure("VALUE_UNDECODABLE"));
+  });
+
+  test("a save undoes no change of a trigger or of another program in the columns that weren't written", async () => {
+    const table = await create(
+      "id int PRIMARY KEY, status text, paid boolean, n int, list text",
+      "1, 'new', false, 0, '[1]'",
+    );
+    await pool.query(`CREATE FUNCTION pay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.paid = true; RETURN new; END';
+      CREATE TRIGGER pay BEFORE UPDATE OF status ON ${table} FOR EACH ROW WHEN (old.status <> new.status) EXECUTE FUNCTION pay()`);
+    const options = postgresTable<Row>(pool, table, { delay: "1h" });
+    let during: (() => Promise<unknown>) | undefined = () => rows.set(1, { n: 1 });
+    const save: typeof options.save = async (changes) => {
+      await during?.();
+      during = undefined;
+      return options.save!(changes);
+    };
+    const rows = backedCache(cache, "rows", { ...options, save });
+    await rows.set(1, { status: "paid" });
+    await rows.flush(1).then(() => rows.flush(1));
+    await rows.update(1, (row) => ({ ...row, n: 2 })).then(() => rows.flush(1));
+    await pool.query(
+      `UPDATE ${table} SET n = 50; ALTER TABLE ${table} ALTER list TYPE jsonb USING list::jsonb`,
+    );
+    await rows.update(1, (row) => Object.assign(row!, { status: "sent" })).then(() => rows.flush(1));
+    const saved = { id: 1, status: "sent", paid: true, n: 50, list: [1] };
+    expect([await all(table), await rows.get(1)]).toEqual([[saved], saved]);
+    await pool.query(`UPDATE ${table} SET n = 60`);
+    await rows.set(1, { n: 50 }).then(() => rows.flush(1));
+    expect(await all(table)).toEqual([saved]);
+  });
+
+  test("a column that a callback deletes is kept, and a value that would be emptied or never saved is refused", async () => {
+    const rows = open(await create("id int PRIMARY KEY, n int, tags text[], doc jsonb", "1, 5"));
+    const withoutN = (row: Row | undefined) => (delete row!.n ? row : row);
+    expect(await rows.update(1, withoutN)).toMatchObject({ n: 5 });
+    for (const value of [{ tags: new Set(["a"]) }, { doc: { a: [new Map()] } }, { n: 1.5 }, { n: "" }])
+      await expect(rows.set(1, value)).rejects.toMatchObject(failure("FIELD_INVALID"));
+  });
+
+  test("concurrent calls for an uncached row take effect in their order", async () => {
+    const rows = open<{ note: string }>(
+      await create("id int PRIMARY KEY, n int, note text", "1, 0, ''", "2, 0, ''"),
+    );
+    const add = (key: number, letter: string) => rows.update(key, (row) => ({ note: row!.note + letter }));
+    await Promise.all([add(1, "a"), add(1, "b"), add(1, "c"), rows.set(2, { note: "a" }), add(2, "b")]);
+    void rows.set(1, { n: 1 } as never);
+    expect([await rows.get(1), await rows.get(2)]).toMatchObject([{ n: 1, note: "abc" }, { note: "ab" }]);
+  });
+
+  test("a write or a delete that a trigger skips stays unsaved, unless it changes nothing", async () => {
+    const table = await create("id int PRIMARY KEY, n int", "1, 0", "2, 0", "3, 0");
+    await pool.query(`CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+      CREATE TRIGGER skip BEFORE UPDATE OR DELETE ON ${table} FOR EACH ROW EXECUTE FUNCTION skip()`);
+    const rows = open(table);
+    await Promise.all([rows.set(1, { n: 0 }), rows.set(2, { n: 1 }), rows.delete(3)]);
+    await rows.flush(1);
+    for (const key of [2, 3])
+      await expect(rows.flush(key, { timeout: "500ms" })).rejects.toMatchObject(
+        failure("SAVE_FAILED", "skipped"),
+      );
   });
 
   test("a set of some columns of an uncached row leaves the others readable", async () => {
