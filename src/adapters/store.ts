@@ -26,17 +26,8 @@ interface Backable<V> {
  * entries, and any of them may save one. Throws OPTION_INVALID and TTL_INVALID.
  *
  * @example
- * const rows = new Map();
- * const carts = backedCache(cache, "carts", {
- *   load: (keys) => new Map(keys.map((key) => [key, rows.get(key)?.value])),
- *   save(changes) {
- *     for (const change of changes)
- *       if (change.version > (rows.get(change.key)?.version ?? "")) rows.set(change.key, change);
- *   },
- * });
- * await carts.set("7", ["book"]);
- * await carts.flush();
- * rows.get("7").value; // ["book"]
+ * const names = backedCache(cache, "names", { load: (ids) => new Map(ids.map((id) => [id, "Alice"])) });
+ * await names.get(7); // "Alice"
  */
 export function backedCache<V = unknown>(
   cache: Cache<never> | Cache,

@@ -21,8 +21,8 @@ export interface PostgresTableOptions extends Pick<BackedCacheOptions<unknown>, 
 }
 
 /**
- * Returns the options of a backed cache for a table with a primary key of one column. `name` may include the schema. The first
- * call of the backed cache reads the table's definition, and throws OPTION_INVALID if it is unsuitable.
+ * Returns the options of a backed cache for a table, whose `name` may include the schema. If it is unsuitable, the backed cache's
+ * calls throw OPTION_INVALID.
  */
 export function postgresTable<V = Record<string, unknown>>(
   pool: TablePool,

@@ -16,7 +16,7 @@ interface Group {
   readonly rows: (string | null)[][];
 }
 
-/** A paused process must not keep its locks, and a locked row must not hold up the others. */
+/** A paused process must not keep its locks, nor a save wait long for them. */
 export const beginSql = `BEGIN ISOLATION LEVEL READ COMMITTED;
   SET LOCAL idle_in_transaction_session_timeout = '5s'; SET LOCAL lock_timeout = '2s'`;
 
@@ -39,8 +39,8 @@ export async function commitChanges(
   current: TextResult,
 ): Promise<Map<string, unknown>> {
   const { query } = connection;
-  // A batch fails sooner, so that finding a locked row in it takes little time.
-  if (changes.length > 1) await query("SET LOCAL lock_timeout = '100ms'");
+  // A locked row must not hold up the others, and finding it in a batch takes several attempts.
+  await query(`SET LOCAL lock_timeout = '${changes.length > 1 ? 100 : 500}ms'`);
   const isNewer = (key: string, version = "0"): boolean => BigInt(version) > before.get(key)!;
   const newer = changes.filter(({ key, version }) => isNewer(key, version));
   const written = newer.filter(({ value }) => value !== undefined);

@@ -12,8 +12,7 @@ const versions = "ringcache_store.versions";
 const keptDays = 7;
 
 /**
- * The SQL that creates the table in which `postgresTable` keeps versions. Run it in a migration if the application's role may not
- * create a schema, and pass that `role` to grant it access.
+ * The SQL that creates the table of versions and grants `role` access, for a role that may not create a schema.
  */
 export function versionsSql(role?: string): string {
   const grantee = `"${role?.replaceAll('"', '""')}"`;

@@ -188,8 +188,8 @@ export class BackedCache<V = unknown> {
   }
 
   /**
-   * Saves every write that any process had acknowledged before the call. With a key, it saves only that, so no other row can make
-   * it fail. It retries until `timeout`, and then throws SAVE_FAILED with the last error, or DEADLINE_EXCEEDED.
+   * Saves every write that any process had acknowledged before the call. With a key, no other row can make it
+   * fail. It retries until `timeout`, and then throws SAVE_FAILED with the last error, or DEADLINE_EXCEEDED.
    *
    * @example
    * await backed.set("7", ["book"]);

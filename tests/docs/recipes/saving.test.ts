@@ -238,6 +238,13 @@ test("a script saves its writes when its event loop empties, even after it has e
   expect(await run("await pool.end();")).toEqual(["", { 7: ["book", "book", "book"] }]);
 });
 
+test("a script with a rejected row ends although its pool is open, with exit code 1", async (context) => {
+  const { project, spawn } = await setUp(context);
+  const script = guide.replace(/<\{.*\}>/, "").replace("...timeouts", "idleTimeoutMillis: 7_000");
+  writeFileSync(join(project, "app.mjs"), `${script}await carts.set(8, { items: null });`);
+  expect(await spawn().program.exited).toEqual({ code: 1, signal: null });
+});
+
 test("on servers, unsaved entries survive every way of removing keys, and a rejected row is reported", async (context) => {
   const text = withoutDelay.replace("process.env.COORDINATION", '$&, role: "client"');
   const { database, project, start, rows } = await setUp(context, text);

@@ -242,7 +242,7 @@ describe("values", () => {
     ["varchar(3)[]", ["abcd"], "too long"],
     ["code", "abcd", "too long"],
     ["code[]", ["abcd"], "too long"],
-    ["int", new Date(0), "invalid input"],
+    ["int", 2 ** 31, "out of range"],
     ["float8", { a: 1 }, "invalid input"],
     ["boolean", [true], "invalid input"],
   ])("a value that doesn't fit %s fails its save instead of being altered", async (type, value, reason) => {
@@ -434,7 +434,13 @@ describe("columns", () => {
     const rows = open(await create("id int PRIMARY KEY, n int, tags text[], doc jsonb", "1, 5"));
     const withoutN = (row: Row | undefined) => (delete row!.n ? row : row);
     expect(await rows.update(1, withoutN)).toMatchObject({ n: 5 });
-    for (const value of [{ tags: new Set(["a"]) }, { doc: { a: [new Map()] } }, { n: 1.5 }, { n: "" }])
+    for (const value of [
+      { tags: new Set(["a"]) },
+      { doc: { a: [new Map()] } },
+      { n: 1.5 },
+      { n: "" },
+      { n: new Date(0) },
+    ])
       await expect(rows.set(1, value)).rejects.toMatchObject(failure("FIELD_INVALID"));
   });
 
