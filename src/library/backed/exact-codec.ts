@@ -2,14 +2,16 @@
 import { types } from "node:util";
 import { RingcacheError } from "../../base/errors.ts";
 import { Codec, type Encoded } from "../encoding/codec.ts";
+import { jsonSerializer } from "../encoding/serializers.ts";
 
 export class ExactCodec<V> extends Codec<V> {
   /** Throws FIELD_INVALID, besides the errors of any codec. */
   override encode(value: V): Encoded {
     const encoded = super.encode(value);
-    const given = classesIn(value);
+    // JSON has refused circular references, so its values needn't be checked for them.
+    const given = classesIn(value, this.serializer === jsonSerializer ? undefined : new Set());
     if (given.size === 0) return encoded;
-    const kept = classesIn(this.decodeRetained(encoded.bytes, ""));
+    const kept = classesIn(this.decodeRetained(encoded.bytes, ""), new Set());
     const lost = [...given].find((name) => !kept.has(name));
     if (lost === undefined) return encoded;
     const message = `the serializer doesn't preserve an instance of ${lost}, so save would get another value: convert it to plain data, or use a custom serializer`;
@@ -18,17 +20,22 @@ export class ExactCodec<V> extends Codec<V> {
 }
 
 /** The classes of the value's parts, other than plain objects and arrays. They are named, because prototypes differ between realms. */
-function classesIn(value: unknown): Set<string> {
+function classesIn(value: unknown, seen: Set<object> | undefined): Set<string> {
   const classes = new Set<string>();
-  // It grows during the loop, and visits a circular reference once.
-  const objects = new Set([value]);
-  for (const one of objects) {
-    if (typeof one !== "object" || one === null) continue;
-    const isBytes = ArrayBuffer.isView(one);
-    const name = isBytes ? "Uint8Array" : (Object.getPrototypeOf(one)?.constructor?.name ?? "Object");
-    if (name !== "Object" && name !== "Array") classes.add(name);
-    const parts = isBytes ? [] : types.isMap(one) || types.isSet(one) ? one : Object.values(one);
-    for (const part of parts) if (typeof part === "object") objects.add(part);
-  }
+  const visit = (part: unknown): void => {
+    if (typeof part !== "object" || part === null || seen?.has(part)) return;
+    seen?.add(part);
+    if (Array.isArray(part)) return part.forEach(visit);
+    if (ArrayBuffer.isView(part)) return void classes.add("Uint8Array");
+    if (part.constructor !== Object) {
+      const name = Object.getPrototypeOf(part)?.constructor?.name ?? "Object";
+      if (name !== "Object") classes.add(name);
+      if (types.isMap(part) || types.isSet(part)) return visit([...part]);
+    }
+    // JSON hasn't looked behind a `toJSON`.
+    if (seen === undefined && "toJSON" in part) return;
+    for (const field in part) visit((part as Record<string, unknown>)[field]);
+  };
+  visit(value);
   return classes;
 }
