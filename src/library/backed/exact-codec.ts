@@ -25,17 +25,23 @@ function classesIn(value: unknown, seen: Set<object> | undefined): Set<string> {
   const visit = (part: unknown): void => {
     if (typeof part !== "object" || part === null || seen?.has(part)) return;
     seen?.add(part);
-    if (Array.isArray(part)) return part.forEach(visit);
-    if (ArrayBuffer.isView(part)) return void classes.add("Uint8Array");
-    if (part.constructor !== Object) {
-      const name = Object.getPrototypeOf(part)?.constructor?.name ?? "Object";
-      if (name !== "Object") classes.add(name);
-      if (types.isMap(part) || types.isSet(part)) return visit([...part]);
-    }
+    const name = classOf(part);
+    if (name !== "Object" && name !== "Array") classes.add(name);
+    if (name === "Array" || (name !== "Object" && (types.isMap(part) || types.isSet(part))))
+      for (const element of part as Iterable<unknown>) visit(element);
     // JSON hasn't looked behind a `toJSON`.
-    if (seen === undefined && "toJSON" in part) return;
-    for (const field in part) visit((part as Record<string, unknown>)[field]);
+    else if (name !== "Uint8Array" && (seen !== undefined || !("toJSON" in part)))
+      for (const field in part) visit((part as Record<string, unknown>)[field]);
   };
   visit(value);
   return classes;
+}
+
+/** All views of bytes count as one class. */
+function classOf(part: object): string {
+  if (part.constructor === Object) return "Object";
+  if (Array.isArray(part)) return "Array";
+  return ArrayBuffer.isView(part)
+    ? "Uint8Array"
+    : (Object.getPrototypeOf(part)?.constructor?.name ?? "Object");
 }
