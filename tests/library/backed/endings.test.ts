@@ -84,7 +84,7 @@ describe.each(["sharedCache", "createCache"])("with %s", (open) => {
     ["SIGTERM", "serve();", "SIGTERM"],
     ["a listener of SIGTERM", `process.on("SIGTERM", () => process.exit(0)); serve();`, "SIGTERM"],
   ] as const)("a loss at %s makes the exit code 1, and its warning names no key", async (_, code, signal) => {
-    const { end, stderr } = await start(`await define(fail).set("s3cr3t", 1); ${code}`).ended(signal);
+    const { end, stderr } = await start(`await define(fail).set("s3cr3t", 1);\n${code}`).ended(signal);
     expect([end, stderr]).toEqual([1, expect.stringMatching(lost)]);
     expect(stderr).not.toContain("s3cr3t");
   });
