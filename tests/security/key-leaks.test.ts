@@ -41,7 +41,7 @@ const faults: [string, string, boolean, string][] = [
     const save = () => { throw Object.assign(new Error("bad row " + key), { detail: key }) };
     await backedCache(cache, "carts", { load: () => new Map(), save, delay: "1ms" }).set(key, 1);
     while (!seen.events.includes("save-failed")) await new Promise((resolve) => setTimeout(resolve, 20));
-    await cache.close()`,
+    await cache.close().catch((error) => { if (error.code !== "SAVE_FAILED") throw error })`,
   ],
   [
     "an adapter's undecodable entry",
