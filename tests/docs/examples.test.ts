@@ -62,7 +62,7 @@ test.each(["NATS", "a folder"])(
       // Give each block its own cluster name.
       const own = `coordination: ${JSON.stringify(coordination)}, platform: ${JSON.stringify(name)}, `;
       const here = text
-        .replace(/(coordination|platform): ("[^"]*"|DATABASE_URL)(, ?)?/g, "")
+        .replace(/(coordination|platform): ("[^"]*"|COORDINATION|DATABASE_URL)(, ?)?/g, "")
         .replace(/((?:shared|create)Cache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
       writeFileSync(join(folder, `${name}.ts`), here);
     }
