@@ -83,9 +83,9 @@ async function launch(program: string, args: readonly string[]): Promise<RedisSe
     watchdog.kill("SIGKILL");
     rmSync(dir, { recursive: true, force: true });
   };
-  const giveUpAt = performance.now() + readyMsMax;
-  while (!(await answers(port))) {
-    if (!isRunning(child) || performance.now() > giveUpAt) {
+  // It counts its own pauses, because the caller may block the event loop meanwhile, as by building a release.
+  for (let waitedMs = 0; !(await answers(port)); waitedMs += 20) {
+    if (!isRunning(child) || waitedMs > readyMsMax) {
       await stop();
       throw new Error(`redis-server didn't start on port ${port}: ${output}`);
     }
