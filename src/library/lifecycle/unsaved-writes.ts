@@ -5,7 +5,7 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import { InFlight } from "../../base/in-flight.ts";
-import { keptAlive, sleep } from "../../base/runtime.ts";
+import { keptAlive, settledWithin, sleep } from "../../base/runtime.ts";
 import { watchFatalSignals } from "../../process/fatal-signals.ts";
 import { failProcess } from "../../process/process-exit.ts";
 import type { BackedCacheStatus } from "../../reports/report.ts";
@@ -156,7 +156,11 @@ export class UnsavedWrites {
         this.#warnOfUnsaved(name, redactedMessageOf(error));
       }),
     );
-    await Promise.all([...flushes, earlier.count > 0 && earlier.idle()]);
+    // A write of a table may be waiting for a database that never answers.
+    const { runtime, requestDeadlineMs } = this.#handle;
+    const writes =
+      earlier.count > 0 && settledWithin(runtime, earlier.idle(), flushMsMin + requestDeadlineMs);
+    await Promise.all([...flushes, writes]);
     this.isFlushing = false;
   }
 

@@ -1,6 +1,6 @@
 /** The versions and the order of saves, bad rows, and what saving costs. */
-import { describe, expect, test, vi } from "vitest";
-import { backedCache } from "../../../src/adapters/store.ts";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { backedCache, postgresTable } from "../../../src/adapters/store.ts";
 import { backedCluster, codeOf, keysOf } from "./backed-cluster.ts";
 
 const start = backedCluster.bind(undefined, false);
@@ -144,6 +144,14 @@ describe("rows that reference earlier ones", () => {
     await settle(other.flush("reply"));
     expect(database.rows.has("reply")).toBe(true);
   });
+});
+
+test("close doesn't wait forever for a write whose database never answers", async () => {
+  const { apps, caches, settle } = await start();
+  const pool = { ending: false, options: {}, connect: () => new Promise(() => {}), end: async () => {} };
+  onTestFinished(() => void Object.assign(pool, { ending: true }));
+  void codeOf(backedCache(apps[0]!, "table", postgresTable(pool, "rows")).set(1, {}));
+  expect(await settle(codeOf(caches[0].close()))).toBe("ok");
 });
 
 test("50 concurrent flushes save each entry once", async () => {
