@@ -38,8 +38,8 @@ export interface JoinRingOptions<H extends Handlers = Handlers> extends MemberOp
    */
   readonly onRelease?: Hook<ReleaseReason, { readonly ring: Ring }>;
   /**
-   * With `"retry"`, a failed `onOwn` is repeated and a failed `onRelease` cancels the move. With `"continue"`, a hook that
-   * throws counts as finished. Default: `"retry"` with `handlers`, otherwise `"continue"`.
+   * With `"retry"` (the default), a failed `onOwn` is repeated and a failed `onRelease` cancels the move. With `"continue"`, a
+   * hook that throws counts as finished.
    */
   readonly whenHookFails?: WhenHookFails;
   /** The methods of `callOwner`, which are served from the moment of the join. They run one at a time per key. */
@@ -69,9 +69,8 @@ export function slotOf(key: RingKey, from?: number, to?: number): number {
 
 async function openRing(given: JoinRingOptions): Promise<Ring> {
   const options = checkedHooks(memberOptionsOf(given, [...memberOptionNames, "handlers"], "joinRing"));
-  if (options.handlers === undefined) return await startWithFreeId(options, startRing);
-  checkHandlers(options.handlers);
-  return await startWithFreeId({ ...options, whenHookFails: options.whenHookFails ?? "retry" }, startRing);
+  if (options.handlers !== undefined) checkHandlers(options.handlers);
+  return await startWithFreeId(options, startRing);
 }
 
 function checkHandlers(handlers: Handlers): void {

@@ -144,16 +144,7 @@ export class Ring extends RingEmitter {
 
   private constructor(options: Options, resources: RingResources) {
     super(options.log);
-    const {
-      config,
-      coordination,
-      runtime,
-      log,
-      disk,
-      onOwn,
-      onRelease,
-      whenHookFails = "continue",
-    } = options;
+    const { config, coordination, runtime, log, disk, onOwn, onRelease, whenHookFails = "retry" } = options;
     const { peers } = resources;
     this.#options = options;
     this.#runtime = runtime;

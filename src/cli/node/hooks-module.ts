@@ -20,12 +20,7 @@ export async function loadHooks(
   try {
     const loaded = (await importModule(pathToFileURL(resolve(path)).href)) as Exports;
     // Node.js doesn't detect every export of a CommonJS module.
-    const {
-      onOwn,
-      onRelease,
-      whenHookFails = "retry",
-      serializer = "string",
-    } = { ...loaded.default, ...loaded };
+    const { onOwn, onRelease, whenHookFails, serializer = "string" } = { ...loaded.default, ...loaded };
     if (onOwn === undefined && onRelease === undefined)
       throw new Error("it exports neither onOwn nor onRelease");
     return nodeHooksOf(checkedHooks({ onOwn, onRelease, whenHookFails, serializer }));

@@ -104,7 +104,7 @@ export interface NodeOptions<V = unknown> extends MemberOptions {
    */
   onRelease?(partitions: number[], context: CacheHookContext<ReleaseReason, V>): unknown;
   /**
-   * With `"retry"`, a failed `onOwn` is repeated and a failed `onRelease` cancels the move. With `"continue"` (the default),
+   * With `"retry"` (the default), a failed `onOwn` is repeated and a failed `onRelease` cancels the move. With `"continue"`,
    * a hook that throws counts as finished.
    */
   readonly whenHookFails?: WhenHookFails;

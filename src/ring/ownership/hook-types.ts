@@ -45,7 +45,7 @@ export type PartitionsHook = (partitions: number[]) => void | Promise<void>;
 export interface HookSettings<More> {
   readonly onOwn?: Hook<OwnReason, More> | undefined;
   readonly onRelease?: Hook<ReleaseReason, More> | undefined;
-  /** Default: `continue`. */
+  /** Default: `retry`. */
   readonly whenHookFails?: WhenHookFails | undefined;
 }
 
