@@ -10,6 +10,7 @@
 
 export { type ErrorCode, errorTable, type Outcome, RingcacheError } from "./base/errors.ts";
 export type { EvictionPolicy, MembersLostPolicy } from "./config/config.ts";
+export type { Duration } from "./config/durations.ts";
 export { Cache, type Inferred } from "./library/cache.ts";
 export type { RateLimit, RateLimitOptions } from "./library/counters.ts";
 export { type CreateCacheOptions, createCache } from "./library/create-cache.ts";
@@ -27,7 +28,6 @@ export type { NamespaceOptions } from "./library/namespaces.ts";
 export type { CacheHookContext, HookCache } from "./library/node/hook-cache.ts";
 export type { CacheDataOptions, NearOptions, NodeOptions } from "./library/node/node-options.ts";
 export type { CallOptions } from "./library/options/calls.ts";
-export type { Duration } from "./library/options/durations.ts";
 export type { Condition, EntryOptions, SetOptions } from "./library/options/entry-options.ts";
 export type { ErrorContext, ErrorHandler } from "./library/options/hidden-errors.ts";
 export type { DefaultOptions, LoadOptions } from "./library/options/load-options.ts";

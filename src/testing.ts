@@ -13,13 +13,13 @@
 
 import { keepAlive, type Runtime, systemRuntime } from "./base/runtime.ts";
 import { defaultNodeConfig } from "./config/config.ts";
+import { type Duration, requireDuration } from "./config/durations.ts";
 import { requireOptions } from "./config/options.ts";
 import { MemoryCoordination, MemoryStore } from "./coordination/memory.ts";
 import { Cache } from "./library/cache.ts";
 import { Codec } from "./library/encoding/codec.ts";
 import { type NamespaceOptions, namespaceOptionNames, policyOf } from "./library/namespaces.ts";
 import { DirectNode } from "./library/node/direct-node.ts";
-import { type Duration, requireDuration } from "./library/options/durations.ts";
 import { checkDefaults } from "./library/options/load-options.ts";
 import { Host } from "./library/requests/host.ts";
 import { CacheNode } from "./node/node.ts";

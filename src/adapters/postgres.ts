@@ -1,9 +1,10 @@
 /** `ringcache/postgres`: cached queries that PostgreSQL invalidates. `docs/contributing/internals/query-cache.md` describes the mechanism. */
+
+import { type Duration, requireDuration } from "../config/durations.ts";
 import { requireOptions } from "../config/options.ts";
 import { parsePostgresUrl } from "../coordination/postgres/url.ts";
 import type { Cache } from "../library/cache.ts";
 import { requireSize } from "../library/node/node-options.ts";
-import { type Duration, requireDuration } from "../library/options/durations.ts";
 import { backendOf, EngineUser } from "../query-cache/engine/engine-user.ts";
 import { defaultLimits } from "../query-cache/engine/parts.ts";
 import { QueryCache } from "../query-cache/engine/query-cache.ts";

@@ -11,10 +11,10 @@
 import { EventEmitter } from "node:events";
 import { RingcacheError } from "../base/errors.ts";
 import { dateOf, microtask } from "../base/runtime.ts";
+import { type Duration, requireDuration } from "../config/durations.ts";
 import { described, requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
 import { markProcessStateful } from "../library/lifecycle/stateful-process.ts";
-import { type Duration, requireDuration } from "../library/options/durations.ts";
 import { sessionBackendMethod } from "../library/session-backend.ts";
 import type { SessionData } from "./session/data.ts";
 import { replacedIdOf } from "./session/fastify.ts";

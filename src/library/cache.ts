@@ -3,6 +3,7 @@
 import { brand } from "../base/brand.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
+import type { Duration } from "../config/durations.ts";
 import { requireFunction } from "../config/options.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
 import type { Result } from "../engine/keyspace/result.ts";
@@ -33,7 +34,6 @@ import { getOrSetMany, type ManyContext, type ManyFactory, type Pairs } from "./
 import { type Lease, type LockOptions, lock } from "./locks.ts";
 import { type NamespaceOptions, namespaceScopeOf } from "./namespaces.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
-import type { Duration } from "./options/durations.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
 import { checkLoad, type LoadOptions } from "./options/load-options.ts";

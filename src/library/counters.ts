@@ -1,5 +1,6 @@
 /** Atomic counters, which are updated on the key's owner: `increment` and `rateLimit`. */
 import { RingcacheError } from "../base/errors.ts";
+import { type Duration, requireDuration } from "../config/durations.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
 import { atomicBatchOf, Code, type Operation, operation, setOf } from "../engine/keyspace/operation.ts";
 import { isFailure, isWrongType, type Result, wrongTypeError } from "../engine/keyspace/result.ts";
@@ -12,7 +13,6 @@ import { requireKey } from "./encoding/keys.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
 import { find } from "./entries.ts";
 import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./options/calls.ts";
-import { type Duration, requireDuration } from "./options/durations.ts";
 import {
   exactly,
   preservedOptionsOf,

@@ -44,5 +44,6 @@ async function openCache<V>(given: CreateCacheOptions<V>): Promise<Cache<V>> {
   handle.joining?.start();
   const host = new Host(handle);
   if (outlivesProcess(options)) host.followExit();
+  if (options.onRelease !== undefined) host.closeOnSignals();
   return new Cache(host, scopeOptions);
 }

@@ -2,6 +2,7 @@
 
 import type { RingcacheError } from "../base/errors.ts";
 import { sleep } from "../base/runtime.ts";
+import { type Duration, requireDuration } from "../config/durations.ts";
 import { requireOptions } from "../config/options.ts";
 import { fromNow } from "../engine/keyspace/expiry.ts";
 import { atomicBatchOf, Code, operation } from "../engine/keyspace/operation.ts";
@@ -23,7 +24,6 @@ import { requireKey } from "./encoding/keys.ts";
 import { versionText } from "./encoding/versions.ts";
 import { find } from "./entries.ts";
 import { type CallOptions, callOptionNames, throwIfAborted } from "./options/calls.ts";
-import { type Duration, requireDuration } from "./options/durations.ts";
 import { isLock, lockConflict, lockPrefix } from "./requests/reserved-keys.ts";
 import type { Scope } from "./requests/scope.ts";
 

@@ -84,3 +84,20 @@ function onUncaughtError(_: Error, origin: NodeJS.UncaughtExceptionOrigin): void
     process.listenerCount("uncaughtException") > 0 || process.hasUncaughtExceptionCaptureCallback?.();
   if (origin === "unhandledRejection" && !isHandled) runExitHandlers(true);
 }
+
+interface Warning {
+  readonly message: string;
+  readonly name?: string;
+  readonly code?: string | undefined;
+  readonly detail?: string | undefined;
+}
+
+/** Emits a warning synchronously. `process.emitWarning` and some loggers wait for a tick that never comes. */
+export function warnAtExit({
+  message,
+  name = "RingcacheWarning",
+  code = "RINGCACHE_EXIT",
+  detail,
+}: Warning): void {
+  process.emit("warning", Object.assign(new Error(message), { name, code, detail }));
+}

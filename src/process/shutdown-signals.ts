@@ -103,7 +103,7 @@ export class ShutdownSignals {
       runtime.soon(() => this.#passOn(signal, true));
     };
     keptAlive(runtime, hasOwnShutdown ? this.#target.drain() : this.#target.close()).then(passOn, (error) => {
-      if (error?.code === "SAVE_FAILED") failProcess();
+      if (error?.code === "SAVE_FAILED" || error?.code === "HOOK_FAILED") failProcess();
       passOn();
     });
     this.#supervise(hasOwnShutdown, passOn);

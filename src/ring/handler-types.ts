@@ -1,6 +1,7 @@
 /** The types by which `callOwner` follows the `handlers` of `joinRing`. */
 import type { RingKey } from "./partition-map/keys.ts";
 import type { Ring } from "./ring.ts";
+import type { Timeout } from "./rpc/call-options.ts";
 import type { KeyContext } from "./rpc/handlers.ts";
 
 export interface HandlerContext extends KeyContext {
@@ -14,8 +15,8 @@ export type Handlers = Readonly<Record<string, (payload: never, context: Handler
 /** A handler without a parameter, or with an optional one, can be called without a payload. */
 type CallArguments<H> = H extends (payload: infer P, context: never) => unknown
   ? undefined extends P
-    ? [payload?: P, timeoutMs?: number]
-    : [payload: P, timeoutMs?: number]
+    ? [payload?: P, timeout?: Timeout]
+    : [payload: P, timeout?: Timeout]
   : never;
 
 /** A ring whose `callOwner` knows the payloads and results of its `handlers`. */
@@ -29,6 +30,6 @@ export interface RingWithHandlers<H extends Handlers> extends Ring {
     key: RingKey,
     method: Exclude<M, keyof H>,
     payload?: unknown,
-    timeoutMs?: number,
+    timeout?: Timeout,
   ): Promise<R>;
 }

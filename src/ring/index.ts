@@ -26,6 +26,7 @@ export type { Row, Table } from "./partition-map/released-map.ts";
 export { partitionOf } from "./partition-map/slots.ts";
 export type { Ring } from "./ring.ts";
 export type { RingEvents, RingStats } from "./ring-options.ts";
+export type { CallOptions } from "./rpc/call-options.ts";
 export type { BroadcastResult } from "./rpc/calls.ts";
 export type { CallContext, Handler } from "./rpc/handlers.ts";
 
@@ -70,7 +71,9 @@ export function slotOf(key: RingKey, from?: number, to?: number): number {
 async function openRing(given: JoinRingOptions): Promise<Ring> {
   const options = checkedHooks(memberOptionsOf(given, [...memberOptionNames, "handlers"], "joinRing"));
   if (options.handlers !== undefined) checkHandlers(options.handlers);
-  return await startWithFreeId(options, startRing);
+  const ring = await startWithFreeId(options, startRing);
+  ring.saveBeforeExit();
+  return ring;
 }
 
 function checkHandlers(handlers: Handlers): void {

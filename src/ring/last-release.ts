@@ -94,6 +94,6 @@ export class LastRelease {
     const { hooks } = this.#options;
     if (this.#unsaved !== undefined) throw this.#unsaved;
     // Partitions that were lost meanwhile aren't part of the last release.
-    if (hooks.retries && hooks.releasing > 0) throw unsavedError(hooks.releasing);
+    if (hooks.retries && hooks.unsaved() > 0) throw unsavedError(hooks.unsaved());
   }
 }

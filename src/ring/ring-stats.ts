@@ -15,6 +15,7 @@ import {
   partitionsByOwner,
 } from "./partition-map/partition-map.ts";
 import type { RingStats } from "./ring-options.ts";
+import type { SlowHandlers } from "./rpc/slow-handlers.ts";
 import type { RingServices } from "./services.ts";
 
 export function ringStats(map: PartitionMap, owned: number, isCoordinator: boolean): RingStats {
@@ -57,7 +58,12 @@ export interface RingDiagnostics {
   about(member: Member): About;
 }
 
-export function ringDiagnostics(services: RingServices, held: HeldPartitions, hooks: Hooks): RingDiagnostics {
+export function ringDiagnostics(
+  services: RingServices,
+  held: HeldPartitions,
+  hooks: Hooks,
+  slow: SlowHandlers,
+): RingDiagnostics {
   const { membership, settingsComparison, store } = services.base;
   const { coordinator, succession } = services.admission;
   const { clocks } = services.health.heartbeats;
@@ -95,6 +101,7 @@ export function ringDiagnostics(services: RingServices, held: HeldPartitions, ho
       ...services.replicaWarnings(),
       ...clocks.warnings(id),
       ...hooks.warnings(id),
+      ...slow.warnings(id),
     ],
     about(member) {
       const known = [...membership.living(), ...membership.clients()];

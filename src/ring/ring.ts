@@ -12,7 +12,7 @@ import type { Coordination } from "../coordination/coordination.ts";
 import type { Peers } from "../peers/peers.ts";
 import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
-import { bindRing } from "./binding.ts";
+import { ProcessBinding } from "./binding.ts";
 import type { Coordinator } from "./coordinator/coordinator.ts";
 import { changeMethod, planMethod, serveCoordinator } from "./coordinator/coordinator-calls.ts";
 import { kindMismatchOf, requireCompatible } from "./decisions/compatibility.ts";
@@ -62,6 +62,7 @@ import { openResources, type RingResources } from "./resources.ts";
 import { RingEmitter } from "./ring-emitter.ts";
 import type { RingOptions, RingStats } from "./ring-options.ts";
 import { type RingDiagnostics, ringDiagnostics, ringStats } from "./ring-stats.ts";
+import { type Timeout, timeoutMsOf } from "./rpc/call-options.ts";
 import { type BroadcastResult, Calls } from "./rpc/calls.ts";
 import type { Admission } from "./rpc/dispatcher.ts";
 import type { Handler, KeyContext } from "./rpc/handlers.ts";
@@ -71,6 +72,8 @@ import { Startup } from "./startup.ts";
 
 /** How long a start that failed may take to remove what it has written into the store. */
 const abandonMs = 2_000;
+/** The default timeout of the public waits. */
+const waitMs = 30_000;
 /** Returns the receiver's warnings. */
 export const warningsMethod = "ring.warnings";
 
@@ -105,7 +108,8 @@ export class Ring extends RingEmitter {
   readonly #closed = new Promise<void>((resolve) => {
     this.#onClosed = resolve;
   });
-  #bound: Promise<void> | undefined;
+  readonly #binding: ProcessBinding;
+  #isInApplication = false;
 
   /**
    * Joins the cluster, and resolves when the map includes this node. Throws NODE_ID_IN_USE,
@@ -198,9 +202,12 @@ export class Ring extends RingEmitter {
       release: () => this.#lastRelease.run(),
       awaitsSuccessor: options.awaitsSuccessor,
     });
-    this.#calls = new Calls(this, runtime, {
+    this.#calls = new Calls(this, runtime, log, {
       admission: (partition, since) => this.#admission(partition, since),
-      tokenOf: (partition) => this.#held.epochs[partition]!.token,
+      ownershipOf(partition) {
+        const { token, lifetime } = held.epochs[partition]!;
+        return { token, signal: lifetime.signal };
+      },
     });
     const { dispatcher } = this.#calls;
     const { requestDeadlineMs } = config;
@@ -216,6 +223,7 @@ export class Ring extends RingEmitter {
       drain: this.#drain,
       ownership: () => this.#ownership!,
     });
+    this.#binding = new ProcessBinding(this, this.#closed, runtime, log);
     this.#serveMethods();
     this.#running = [this.mesh, this.#services, this.#calls];
   }
@@ -225,8 +233,8 @@ export class Ring extends RingEmitter {
     this.handle(warningsMethod, () => this.inside().warnings);
     const { handlers = {} } = this.#options;
     for (const [method, handler] of Object.entries(handlers)) {
-      const run = (payload: unknown, { from, key, partition, token }: KeyContext): unknown =>
-        handler.call(handlers, payload as never, { from, key, partition, token, ring: this });
+      const run = (payload: unknown, { from, key, partition, token, signal }: KeyContext): unknown =>
+        handler.call(handlers, payload as never, { from, key, partition, token, signal, ring: this });
       this.#calls.handlers.set(method, { isSerial: true, run });
     }
   }
@@ -550,6 +558,7 @@ export class Ring extends RingEmitter {
   /** @public */
   onRelease(hook: Hook<ReleaseReason, { readonly ring: Ring }>): void {
     this.#hooks.onRelease.push((partitions, change) => hook(partitions, { ...change, ring: this }));
+    if (this.#isInApplication && this.#hooks.onRelease.length === 1) this.saveBeforeExit();
   }
 
   /** Serves calls of `method`, 1 to 255 bytes of UTF-8; a second handler replaces the first. @public */
@@ -561,30 +570,23 @@ export class Ring extends RingEmitter {
    * Calls a member by id. Throws NODE_UNKNOWN, METHOD_UNKNOWN, HANDLER_FAILED, PEER_*, LINK_LOST, DEADLINE_EXCEEDED,
    * OVERLOADED, VALUE_TOO_LARGE. @public
    */
-  call<R = unknown>(node: string, method: string, payload?: unknown, timeoutMs?: number): Promise<R> {
-    return keptAlive(this.#runtime, this.#calls.call(node, method, payload, timeoutMs)) as Promise<R>;
+  call<R = unknown>(node: string, method: string, payload?: unknown, timeout?: Timeout): Promise<R> {
+    return keptAlive(this.#runtime, this.#calls.call(node, method, payload, timeout)) as Promise<R>;
   }
 
   /**
    * Calls the owner of `key`. The handler starts only on a node that serves the partition in that tick, and one node's
-   * calls on a key start in order. During a move the call waits, up to `timeoutMs`. Throws as {@link call}; with outcome
+   * calls on a key start in order. During a move the call waits, up to `timeout`. Throws as {@link call}; with outcome
    * `unknown` the handler may have run. @public
    */
-  callOwner<R = unknown>(key: RingKey, method: string, payload?: unknown, timeoutMs?: number): Promise<R> {
+  callOwner<R = unknown>(key: RingKey, method: string, payload?: unknown, timeout?: Timeout): Promise<R> {
     const bytes = keyBytesOf(key);
-    return this.#calls.toOwners.call({
-      key: bytes,
-      partition: this.partitionFor(bytes),
-      method,
-      payload,
-      timeoutMs: timeoutMs ?? this.config.requestDeadlineMs,
-      isTimedLocally: timeoutMs !== undefined,
-    }) as Promise<R>;
+    return this.#calls.toOwners.call(bytes, this.partitionFor(bytes), method, payload, timeout) as Promise<R>;
   }
 
   /** Calls every member, this one included. Returns one result each, in map order. @public */
-  broadcast(method: string, payload?: unknown, timeoutMs?: number): Promise<BroadcastResult[]> {
-    return keptAlive(this.#runtime, this.#calls.broadcast(method, payload, timeoutMs));
+  broadcast(method: string, payload?: unknown, timeout?: Timeout): Promise<BroadcastResult[]> {
+    return keptAlive(this.#runtime, this.#calls.broadcast(method, payload, timeout));
   }
 
   /** The `--no-evict` patterns of all members. */
@@ -610,7 +612,7 @@ export class Ring extends RingEmitter {
 
   /** Local diagnostics that aren't in the partition map. */
   inside(): RingDiagnostics {
-    return ringDiagnostics(this.#services, this.#held, this.#hooks);
+    return ringDiagnostics(this.#services, this.#held, this.#hooks, this.#calls.slow);
   }
 
   /** @public */
@@ -619,20 +621,24 @@ export class Ring extends RingEmitter {
   }
 
   /** Resolves when the map has at least `count` live members. Throws DEADLINE_EXCEEDED. @public */
-  waitForNodes(count: number, timeoutMs = 30_000): Promise<void> {
-    return this.#waitFor(() => livingMembers(this.map).length >= count, timeoutMs, counted(count, "node"));
+  async waitForNodes(count: number, timeout?: Timeout): Promise<void> {
+    await this.#waitFor(
+      () => livingMembers(this.map).length >= count,
+      timeoutMsOf(timeout) ?? waitMs,
+      counted(count, "node"),
+    );
   }
 
   /** Resolves when every partition has an owner and none moves; onOwn may still run. Throws DEADLINE_EXCEEDED. @public */
-  waitForPartitions(timeoutMs = 30_000): Promise<void> {
+  async waitForPartitions(timeout?: Timeout): Promise<void> {
     const hasStabilized = (): boolean => this.isMember && isStable(this.map);
-    return this.#waitFor(hasStabilized, timeoutMs, "every partition to be settled");
+    await this.#waitFor(hasStabilized, timeoutMsOf(timeout) ?? waitMs, "every partition to be settled");
   }
 
   /** Asks the coordinator to replan the whole ring, and resolves when the map is stable. @public */
-  async rebalance(timeoutMs = 30_000): Promise<void> {
-    if (this.coordinator !== "") await this.call(this.coordinator, planMethod, undefined, timeoutMs);
-    await this.waitForPartitions(timeoutMs);
+  async rebalance(timeout: Timeout = waitMs): Promise<void> {
+    if (this.coordinator !== "") await this.call(this.coordinator, planMethod, undefined, timeout);
+    await this.waitForPartitions(timeout);
   }
 
   /**
@@ -656,8 +662,7 @@ export class Ring extends RingEmitter {
     const bind = (): Promise<void> => {
       if (this.#localData.isAttached)
         throw new RingcacheError("OPTION_INVALID", "this ring belongs to a cache: use cache.bindToProcess()");
-      this.#bound ??= bindRing(this, this.#closed, this.#runtime, this.#options.log);
-      return this.#bound;
+      return this.#binding.bind();
     };
     return keptAlive(this.#runtime, bindToProcess(options, bind));
   }
@@ -668,6 +673,23 @@ export class Ring extends RingEmitter {
    */
   releaseOnStandby(): Promise<void> {
     return keptAlive(this.#runtime, this.#lastRelease.runOnStandby());
+  }
+
+  /** Call it for a node on an application's thread. Once the node has `onRelease`, see `ProcessBinding.saveBeforeExit`. */
+  saveBeforeExit(): void {
+    this.#isInApplication = true;
+    if (this.#hooks.onRelease.length > 0 && !this.isClient)
+      this.#binding.saveBeforeExit(this.#localData.isAttached);
+  }
+
+  /** How many partitions have state that `onRelease` hasn't saved. */
+  get unsaved(): number {
+    return this.#hooks.unsaved(this.#held.all());
+  }
+
+  /** Whether this node is leaving without the coordination store, and has no state that it could save meanwhile. */
+  get isStalled(): boolean {
+    return this.state === "leaving" && this.#membership.isCutOff && this.unsaved === 0;
   }
 
   /** Throws HOOK_FAILED if this node has left with state that `onRelease` failed to save. */

@@ -181,6 +181,7 @@ export const lastingFaults: Partial<Record<LogEvent, LastingFault>> = {
   "hook-slow": { code: "RINGCACHE_OPTION", remedy: "Do long work outside the hook." },
   "hook-failed": { code: "RINGCACHE_OPTION" },
   "handler-slow": { code: "RINGCACHE_DATA", remedy: "Shorten the handlers, or raise requestDeadlineMs." },
+  "handler-stuck": { code: "RINGCACHE_OPTION", remedy: "Give whatever it awaits a timeout." },
   "release-incomplete": { code: "RINGCACHE_DATA" },
   "listener-failed": thrown,
   "door-failed": descriptors,

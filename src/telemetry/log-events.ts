@@ -666,8 +666,7 @@ export const logEvents = {
   "hook-failed": {
     level: "error",
     fields: { hook: "`onOwn` or `onRelease`", partitions: "partition numbers", error },
-    meaning:
-      'An application hook threw. It is repeated with `whenHookFails: "retry"`; otherwise the ownership change continues.',
+    meaning: 'An application hook threw. It is repeated, unless `whenHookFails` is `"continue"`.',
   },
   "handler-slow": {
     level: "warn",
@@ -675,11 +674,16 @@ export const logEvents = {
     meaning:
       "Handlers were still running when their partitions had to be released. Their changes may not be saved.",
   },
+  "handler-stuck": {
+    level: "warn",
+    fields: { method: "its name", partitions: "partition numbers" },
+    meaning: "A handler has held its key for longer than the request deadline, so other calls to it fail.",
+  },
   "release-incomplete": {
     level: "error",
     fields: { err },
     meaning:
-      "The node stopped, although `onRelease` had failed or hung until `--drain-timeout`. The state of its partitions is not saved.",
+      "The node stopped, although `onRelease` had failed, hung or not run. The state of its partitions is not saved.",
   },
   "listener-failed": {
     level: "error",

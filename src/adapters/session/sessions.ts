@@ -7,10 +7,10 @@
  */
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, sleep, systemRuntime } from "../../base/runtime.ts";
+import { durationOf } from "../../config/durations.ts";
 import type { Cache } from "../../library/cache.ts";
 import { plainJsonSerializer, type Serializer } from "../../library/encoding/serializers.ts";
 import { adapterOptions } from "../../library/namespaces.ts";
-import { durationOf } from "../../library/options/durations.ts";
 import { type Condition, type EntryOptions, exactly } from "../../library/options/entry-options.ts";
 import {
   type HasSessionBackend,

@@ -1,10 +1,10 @@
 /** The options of `backedCache`, and the values that its two functions exchange. */
 import { AsyncResource } from "node:async_hooks";
 import { RingcacheError } from "../../base/errors.ts";
+import { type Duration, requireDuration } from "../../config/durations.ts";
 import { described, requireFunction, requireOptions } from "../../config/options.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
 import type { Serializer } from "../encoding/serializers.ts";
-import { type Duration, requireDuration } from "../options/durations.ts";
 
 /** A write that the database may not have yet. */
 export interface UnsavedChange<V> {

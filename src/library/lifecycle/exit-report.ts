@@ -1,6 +1,6 @@
 /** Reports the writes that may not have arrived when the process ends. */
 import { counted } from "../../base/counted.ts";
-import type { ExitHandler } from "../../process/process-exit.ts";
+import { type ExitHandler, warnAtExit } from "../../process/process-exit.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import type { UnsentRequests } from "./unsent-requests.ts";
 
@@ -28,21 +28,4 @@ export function withLostWriteReport({ handle, unsent }: Writer, finish?: ExitHan
     // Later `exit` listeners may still start writes, which would be lost.
     if (step === "leave") writes.onBegin = () => report(1);
   };
-}
-
-interface Warning {
-  readonly message: string;
-  readonly name?: string;
-  readonly code?: string | undefined;
-  readonly detail?: string | undefined;
-}
-
-/** Emits a warning synchronously. `process.emitWarning` and some loggers wait for a tick that never comes. */
-export function warnAtExit({
-  message,
-  name = "RingcacheWarning",
-  code = "RINGCACHE_EXIT",
-  detail,
-}: Warning): void {
-  process.emit("warning", Object.assign(new Error(message), { name, code, detail }));
 }

@@ -7,12 +7,11 @@ import { RingcacheError } from "../../base/errors.ts";
 import { InFlight } from "../../base/in-flight.ts";
 import { keptAlive, settledWithin, sleep } from "../../base/runtime.ts";
 import { watchFatalSignals } from "../../process/fatal-signals.ts";
-import { failProcess } from "../../process/process-exit.ts";
+import { failProcess, warnAtExit } from "../../process/process-exit.ts";
 import type { BackedCacheStatus } from "../../reports/report.ts";
 import { backedStatusOf, type UnsavedReport } from "../../reports/unsaved-report.ts";
 import { redactedMessageOf } from "../../telemetry/redaction.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
-import { warnAtExit } from "./exit-report.ts";
 
 /** The search asks every member, so larger clusters search less often. */
 const searchMs = { min: 1_000, perNode: 250, max: 5_000 };

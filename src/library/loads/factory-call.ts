@@ -1,12 +1,12 @@
 /** One call of a `getOrSet` factory: its timeout and its context argument. */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { type Duration, requireDuration } from "../../config/durations.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
 import type { Put } from "../../engine/operations/types/entries.ts";
 import { Basis } from "../../engine/operations/types/load-completion.ts";
 import { Flag } from "../../storage/extension.ts";
 import type { Encoded } from "../encoding/codec.ts";
-import { type Duration, requireDuration } from "../options/durations.ts";
 import { type EntryOptions, putFrom, tagBytes } from "../options/entry-options.ts";
 
 const longAgoMs = 1;

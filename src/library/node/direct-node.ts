@@ -121,8 +121,7 @@ export class DirectNode implements NodeHandle {
   }
 
   get isStalled(): boolean {
-    const ring = this.#started?.node.ring;
-    return ring?.state === "leaving" && ring.inside().isCutOff;
+    return this.#started?.node.ring.isStalled === true;
   }
 
   /** Grows while partitions are being copied or reassigned. */

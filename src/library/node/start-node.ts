@@ -120,6 +120,7 @@ export async function startOn(
     ...(namespaces && { namespaces }),
     ...nodeHooksOf(options),
   });
+  if (thread === undefined) node.ring.saveBeforeExit();
   return {
     node,
     spans,

@@ -1,10 +1,10 @@
 /** The per-call `signal` and `timeout` options. */
 
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
+import { type Duration, requireDuration } from "../../config/durations.ts";
 import { described, requireOptions } from "../../config/options.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { onAbort } from "./abort-listeners.ts";
-import { type Duration, requireDuration } from "./durations.ts";
 
 /** Limits how long the caller waits. An operation that was already sent may still be executed. */
 export interface CallOptions {

@@ -2,13 +2,19 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import {
+  type Duration,
+  describedDuration,
+  durationMs,
+  durationOf,
+  requireDuration,
+} from "../../config/durations.ts";
 import { described, requireOptions, withDefaults } from "../../config/options.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
 import { expiresAtMsMax } from "../../engine/keyspace/limits.ts";
 import type { Found, Put } from "../../engine/operations/types/entries.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import { type CallOptions, callOptionNames } from "./calls.ts";
-import { type Duration, describedDuration, durationMs, durationOf, requireDuration } from "./durations.ts";
 
 export interface EntryOptions {
   /** Time to live. Omitted or 0 means no expiry. */

@@ -1,8 +1,8 @@
 /** Lets `get`, `has`, `delete`, `set` and `compareAndSet` accept lenient arguments whose meaning is clear. */
 import { RingcacheError } from "../../base/errors.ts";
+import { type Duration, durationMs } from "../../config/durations.ts";
 import { canHoldOptions, described, notOptions, pickOptions, warnOnce } from "../../config/options.ts";
 import { type CallOptions, callOptionNames } from "./calls.ts";
-import { type Duration, durationMs } from "./durations.ts";
 import { type Condition, type SetOptions, setOptionNamesOf } from "./entry-options.ts";
 
 type WriteOptions = SetOptions & { readonly if?: Condition };

@@ -1,9 +1,9 @@
 /** The options that control how `getOrSet` loads a missing or stale value. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { type Duration, requireDuration } from "../../config/durations.ts";
 import { described, requireBoolean, requireFunction, requireOptions } from "../../config/options.ts";
 import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./calls.ts";
-import { type Duration, requireDuration } from "./durations.ts";
 import { type EntryOptions, entryOptionNames, overDefaults, putWith } from "./entry-options.ts";
 import type { ErrorHandler } from "./hidden-errors.ts";
 

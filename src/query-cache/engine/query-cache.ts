@@ -1,8 +1,9 @@
 /** The object that `queryCache` returns. It checks its arguments, and delegates to an engine. */
+
+import { type Duration, requireDuration } from "../../config/durations.ts";
 import { requireFunction } from "../../config/options.ts";
 import type { FactoryContext } from "../../library/loads/factory-call.ts";
 import type { Factory } from "../../library/loads/key-load.ts";
-import { type Duration, requireDuration } from "../../library/options/durations.ts";
 import { checkLoad, type LoadOptions, loadOptionNames } from "../../library/options/load-options.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { installSql, uninstallSql, uninstallTablesSql } from "../install/install-sql.ts";

@@ -45,7 +45,9 @@ export class Closing {
     const { drain, held, hooks, runtime } = this.#options;
     held.servesReleased = keepsServing;
     if (hooks.onRelease.length === 0) {
-      if (!keepsServing) await drain.run(() => held.all());
+      if (keepsServing) return undefined;
+      await drain.run(() => held.all());
+      for (const { lifetime } of held.all()) lifetime.end();
       return undefined;
     }
     held.isClosing = true;

@@ -194,7 +194,7 @@ export class Handovers {
     const { departure, hooks, membership } = this.#options;
     const { ownershipEpoch, handover } = step;
     handover.phase = "releasing";
-    if (hooks.onRelease.length === 0) return;
+    if (hooks.onRelease.length === 0) return hooks.releaseWithoutHook(ownershipEpoch);
     // A node that was paused or has left may have been replaced already, so its hook mustn't be told of a handover.
     const isWanted = (): boolean => isCurrent(step) && membership.leaseHolds && departure.state !== "left";
     await hooks.release(ownershipEpoch, "handover", isWanted);

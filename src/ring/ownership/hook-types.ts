@@ -29,8 +29,10 @@ export interface OwnershipChange<Reason> {
   readonly reason: Reason;
   /** A 25-digit fencing token for one of the call's partitions. It rises with each change of owner. */
   readonly token: (partition: number) => string;
-  /** Aborts when ownership is lost or, with `whenHookFails: "retry"`, after 30 s. A hook that gives up must throw. */
+  /** Aborts while this hook runs: when a partition is lost, or after 30 s with `"retry"`. A hook that gives up must throw. */
   readonly signal: AbortSignal;
+  /** The signal for a partition's timers and pollers. It aborts once the partition is released or lost, or if its `onOwn` fails. */
+  readonly signalFor: (partition: number) => AbortSignal;
 }
 
 /** `More` is what a higher layer adds to the context. */

@@ -5,11 +5,19 @@
 
 import { counted } from "../../base/counted.ts";
 import { RingcacheError } from "../../base/errors.ts";
+import { inNeutralContext } from "../../base/neutral-context.ts";
 import { microtask, type Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { HooksReading } from "../../telemetry/metrics/snapshot.ts";
 import { redactedMessageOf } from "../../telemetry/redaction.ts";
-import type { Hook, HookName, OwnReason, ReleaseReason, WhenHookFails } from "./hook-types.ts";
+import type {
+  Hook,
+  HookName,
+  OwnershipChange,
+  OwnReason,
+  ReleaseReason,
+  WhenHookFails,
+} from "./hook-types.ts";
 import type { OwnershipEpoch } from "./ownership-epoch.ts";
 
 /** A hook that has run this long is listed among the node's warnings, because requests begin to time out. */
@@ -78,12 +86,14 @@ export class Hooks {
     return this.#tasks.some((task) => partitionOf(task) === partition);
   }
 
-  /** How many partitions that were served have an `onRelease` running or queued. */
-  get releasing(): number {
-    const tasks = this.#tasks.filter(
-      ({ name, ownershipEpoch }) => name === "onRelease" && ownershipEpoch.hasServed,
-    );
-    return new Set(tasks.map(partitionOf)).size;
+  /** How many partitions that were served have an `onRelease` running or queued, or are loaded and among `held`. */
+  unsaved(held: readonly OwnershipEpoch[] = []): number {
+    if (this.onRelease.length === 0) return 0;
+    const releasing = this.#tasks
+      .filter(({ name }) => name === "onRelease")
+      .map((task) => task.ownershipEpoch);
+    const loaded = [...releasing, ...held.filter(({ hooks }) => hooks === "owned")];
+    return new Set(loaded.filter(({ hasServed }) => hasServed).map(({ partition }) => partition)).size;
   }
 
   get #tasks(): Task[] {
@@ -107,7 +117,7 @@ export class Hooks {
 
   /** Runs `onRelease`, if the partition is loaded by then. Otherwise like {@link own}. */
   release(ownershipEpoch: OwnershipEpoch, reason: ReleaseReason, isWanted: () => boolean): Promise<void> {
-    if (this.onRelease.length === 0) return Promise.resolve();
+    if (this.onRelease.length === 0) return Promise.resolve(this.releaseWithoutHook(ownershipEpoch));
     return this.#enqueue(
       "onRelease",
       reason,
@@ -116,9 +126,17 @@ export class Hooks {
     );
   }
 
+  /** Ends the work on a partition whose state needs no saving, before its next owner can begin. */
+  releaseWithoutHook(ownershipEpoch: OwnershipEpoch): void {
+    const { hooks, lifetime } = ownershipEpoch;
+    if (hooks === "owned" && lifetime.isUsedByHook) ownershipEpoch.hooks = "released";
+    lifetime.end();
+  }
+
   /** Aborts the hook that runs for an ended ownership epoch, and releases what is still loaded as `lost`. */
   endOwnershipEpoch(ownershipEpoch: OwnershipEpoch): void {
     this.#failing.delete(ownershipEpoch);
+    ownershipEpoch.lifetime.end();
     for (const { tasks, abort } of this.#calls)
       if (tasks.some((task) => task.ownershipEpoch === ownershipEpoch)) abort.abort(lostError());
     if (ownershipEpoch.hooks !== "none" && ownershipEpoch.hooks !== "released")
@@ -207,7 +225,10 @@ export class Hooks {
     const abort = new AbortController();
     const call: Call = { name, tasks, abort, startedAtMs: runtime.monotonicMs(), isOverdue: false };
     if (reason === "lost") abort.abort(lostError());
-    for (const { ownershipEpoch } of tasks) ownershipEpoch.hooks = name === "onOwn" ? "loading" : "releasing";
+    for (const { ownershipEpoch } of tasks) {
+      ownershipEpoch.hooks = name === "onOwn" ? "loading" : "releasing";
+      if (name === "onOwn") ownershipEpoch.lifetime = ownershipEpoch.lifetime.renewed();
+    }
     this.#calls.add(call);
     const slow = runtime.after(slowHookMs, () =>
       log.warn(
@@ -236,14 +257,10 @@ export class Hooks {
   async #invoke({ name, tasks, abort }: Call): Promise<{ error: unknown } | undefined> {
     const { log } = this.#options;
     const { reason } = tasks[0]!;
-    const tokens = new Map(tasks.map((task) => [partitionOf(task), task.ownershipEpoch.token]));
-    const token = (partition: number): string => {
-      if (tokens.has(partition)) return tokens.get(partition)!;
-      throw new RingcacheError("HOOK_RESTRICTED", `partition ${partition} isn't among those of this ${name}`);
-    };
+    const context = { reason, signal: abort.signal, ...partitionAccessOf(name, tasks) };
     for (const hook of this[name] as Hook<Task["reason"]>[]) {
       try {
-        await hook([...tokens.keys()], { reason, token, signal: abort.signal });
+        await inNeutralContext(() => hook(tasks.map(partitionOf), context));
       } catch (error) {
         const isRepeated =
           this.retries && tasks.some(({ ownershipEpoch }) => ownershipEpoch.state !== "over");
@@ -252,7 +269,7 @@ export class Hooks {
           {
             event: "hook-failed",
             hook: name,
-            partitions: [...tokens.keys()],
+            partitions: tasks.map(partitionOf),
             error: redactedMessageOf(error),
           },
           `${name} threw; ${isRepeated ? "it will be retried" : "the ownership change continues"}`,
@@ -269,12 +286,35 @@ export class Hooks {
     else this.#failing.set(ownershipEpoch, { name, error: failure.error, times });
     if (name === "onOwn") ownershipEpoch.hooks = failure === undefined ? "owned" : "none";
     else ownershipEpoch.hooks = failure === undefined ? "released" : "owned";
+    if (ownershipEpoch.hooks !== "owned") ownershipEpoch.lifetime.end();
     done();
   }
 }
 
 function partitionOf({ ownershipEpoch }: Task): number {
   return ownershipEpoch.partition;
+}
+
+/** The results don't change after the hook has ended. */
+function partitionAccessOf(
+  name: HookName,
+  tasks: readonly Task[],
+): Pick<OwnershipChange<never>, "token" | "signalFor"> {
+  const owned = new Map(
+    tasks.map(({ ownershipEpoch: { partition, token, lifetime } }) => [partition, { token, lifetime }]),
+  );
+  const find = (partition: number): Pick<OwnershipEpoch, "token" | "lifetime"> => {
+    if (owned.has(partition)) return owned.get(partition)!;
+    throw new RingcacheError("HOOK_RESTRICTED", `partition ${partition} isn't among those of this ${name}`);
+  };
+  return {
+    token: (partition) => find(partition).token,
+    signalFor(partition) {
+      const { lifetime } = find(partition);
+      lifetime.isUsedByHook = true;
+      return lifetime.signal;
+    },
+  };
 }
 
 function lostError(): RingcacheError {

@@ -10,6 +10,7 @@ import type { Isolation } from "../health/isolation.ts";
 import { isStopping } from "../partition-map/disks.ts";
 import { type Assignment, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import type { Admission } from "../rpc/dispatcher.ts";
+import { OwnershipSignal } from "./ownership-signal.ts";
 import type { PartitionHost } from "./partition-host.ts";
 
 /**
@@ -69,6 +70,8 @@ export interface OwnershipEpoch {
   replicaUpdates: number;
   /** `loading` and `releasing`: `onOwn` or `onRelease` is running. `owned` and `released`: it has succeeded. */
   hooks: "none" | "loading" | "owned" | "releasing" | "released";
+  /** Ends when the state is released, or fails to load. Each `onOwn` after that gets a new one. */
+  lifetime: OwnershipSignal;
   /** Which calls may start while the partition is active. */
   admission: Admission;
   /** The partition is opening, but no hook loads it: `onOwn` has failed and awaits its retry, or the node is closing. */
@@ -101,6 +104,7 @@ export function newOwnershipEpoch(partition: number, since: number, token: strin
     replicas: [],
     replicaUpdates: 0,
     hooks: "none",
+    lifetime: new OwnershipSignal(),
     admission: "start",
     isUnloaded: false,
     syncs: new Map(),

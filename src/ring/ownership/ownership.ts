@@ -228,6 +228,7 @@ export class Ownership {
     const { partition, hasServed } = ownershipEpoch;
     ownershipEpoch.state = "active";
     ownershipEpoch.admission = "start";
+    if (ownershipEpoch.hooks === "owned") ownershipEpoch.lifetime = ownershipEpoch.lifetime.renewed();
     ownershipEpoch.hasServed = true;
     if (hasServed) this.#options.host?.unseal(partition);
     else this.#options.host?.activate(partition);

@@ -1,15 +1,18 @@
 /** RPC between nodes: to a node by id, to a key's owner, or to all members. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { hasLevel10 } from "../../config/release.ts";
 import type { DirectRequest } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { featureLevelOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { type Timeout, timeoutMsOf } from "./call-options.ts";
 import { Dispatcher, type DispatcherOptions } from "./dispatcher.ts";
-import type { Registered } from "./handlers.ts";
-import { LocalOutcomes } from "./local-outcomes.ts";
+import { currentExecution, type Registered, runHandler } from "./handlers.ts";
+import { LocalOutcomes, unchangedReply } from "./local-outcomes.ts";
 import { OwnerCalls } from "./owner-calls.ts";
 import { PeerKind } from "./peer-kinds.ts";
-import { RemoteReply, type Reply } from "./replies.ts";
+import { EncodedReply, type Reply } from "./replies.ts";
 import {
   attemptOf,
   decodeAnswer,
@@ -18,7 +21,9 @@ import {
   keyEndOf,
   keyTextOf,
   methodUnknownError,
+  withoutClone,
 } from "./rpc.ts";
+import { SlowHandlers } from "./slow-handlers.ts";
 
 export type BroadcastResult =
   | { readonly node: string; readonly ok: true; readonly payload: unknown }
@@ -38,33 +43,37 @@ export class Calls {
   readonly handlers: Map<string, Registered> = new Map();
   readonly dispatcher: Dispatcher;
   readonly toOwners: OwnerCalls;
+  readonly slow: SlowHandlers;
   readonly #ring: CallRing;
   readonly #local: LocalOutcomes;
 
-  constructor(ring: CallRing, runtime: Runtime, owner: Pick<DispatcherOptions, "admission" | "tokenOf">) {
+  constructor(
+    ring: CallRing,
+    runtime: Runtime,
+    log: Log,
+    owner: Pick<DispatcherOptions, "admission" | "ownershipOf">,
+  ) {
     const { nodeId, peers } = ring;
     this.#ring = ring;
     this.#local = new LocalOutcomes(runtime);
-    this.dispatcher = new Dispatcher({ runtime, nodeId, handlers: this.handlers, ...owner });
+    this.slow = new SlowHandlers(runtime, log, ring.config.requestDeadlineMs);
+    this.dispatcher = new Dispatcher({ runtime, nodeId, handlers: this.handlers, slow: this.slow, ...owner });
     this.toOwners = new OwnerCalls({ ring, runtime, dispatcher: this.dispatcher, local: this.#local });
     // A malformed request throws synchronously, which closes the link.
     peers.handleInParts(PeerKind.rpc, (request) => this.#serve(request));
     peers.handleInParts(PeerKind.keyedCall, (request) => this.#serveKeyed(request));
   }
 
-  /** Without `timeoutMs`, the request deadline limits a remote call, and nothing a local one. */
-  async call(
-    node: string,
-    method: string,
-    payload: unknown,
-    timeoutMs: number | undefined,
-  ): Promise<unknown> {
+  /** Without `timeout`, the request deadline limits a remote call, and nothing a local one. */
+  async call(node: string, method: string, payload: unknown, timeout: Timeout | undefined): Promise<unknown> {
+    const timeoutMs = timeoutMsOf(timeout);
     const { config, map, nodeId, peers } = this.#ring;
     if (node === nodeId) {
       return new Promise((resolve, reject) => {
-        const outcome = this.#local.of(method, timeoutMs, { resolve, reject });
-        const reply = { result: outcome.resolve, thrown: outcome.reject, failed: outcome.reject };
-        void this.#run(method, payload, node, reply);
+        const call = { resolve, reject };
+        this.#local.run(method, timeoutMs, call, (deliver) => {
+          void this.#run(method, payload, node, unchangedReply(call, deliver));
+        });
       });
     }
     const member = memberOf(map, node) ?? this.#ring.clients.find(({ id }) => id === node);
@@ -84,8 +93,9 @@ export class Calls {
   async broadcast(
     method: string,
     payload: unknown,
-    timeoutMs: number | undefined,
+    timeout: Timeout | undefined,
   ): Promise<BroadcastResult[]> {
+    const timeoutMs = timeoutMsOf(timeout);
     const nodes = this.#ring.map.members.map((member) => member.id);
     const calls = nodes.map((node) => this.call(node, method, payload, timeoutMs));
     const results = await Promise.allSettled(calls);
@@ -100,26 +110,34 @@ export class Calls {
   stop(): void {
     this.toOwners.stop();
     this.dispatcher.wake();
+    this.slow.stop();
   }
 
   #serve(request: DirectRequest): void {
     const { method, payload } = decodeCall(request.payload);
-    void this.#run(method, payload, request.from.id, new RemoteReply(request));
+    void this.#run(method, payload, request.from.id, new EncodedReply(request, "json"));
   }
 
   #serveKeyed(request: DirectRequest): void {
     const frame = request.payload;
-    const { method, partition, payload } = decodeCall(frame, keyEndOf(frame));
+    const call = decodeCall(frame, keyEndOf(frame));
+    const { method, partition } = call;
+    const isSerial = this.dispatcher.isSerial(method);
+    const clones = isSerial && hasLevel10(featureLevelOf(this.#ring.map));
+    const reply = new EncodedReply(request, clones ? "clone" : "json");
+    // `handle()` gets JSON from other nodes, whichever call reaches it.
+    const plain = isSerial ? frame : withoutClone(frame, reply);
+    if (plain === undefined) return;
     this.dispatcher.submit({
       method,
       partition,
-      payload,
+      payload: (plain === frame ? call : decodeCall(plain, keyEndOf(plain))).payload,
       key: keyTextOf(frame),
       attempt: attemptOf(frame),
       from: request.from.id,
       parent: undefined,
       sizeBytes: frame.length,
-      reply: new RemoteReply(request),
+      reply,
     });
   }
 
@@ -136,8 +154,9 @@ export class Calls {
       return reply.failed(
         new RingcacheError("KEY_MISSING", `"${method}" is one of the handlers, so it needs callOwner`),
       );
+    const parent = from === this.#ring.nodeId ? currentExecution() : undefined;
     try {
-      reply.result(await handler.run(payload, { from }));
+      reply.result(await runHandler(parent, () => handler.run(payload, { from })));
     } catch (error) {
       reply.thrown(error);
     }

@@ -7,19 +7,20 @@
  */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { type Execution, executions, type Registered } from "./handlers.ts";
+import { type Execution, type KeyContext, type Registered, runHandler } from "./handlers.ts";
 import type { Reply } from "./replies.ts";
 import { type Attempt, binaryKeyMark, methodUnknownError } from "./rpc.ts";
+import type { SlowHandlers } from "./slow-handlers.ts";
 
 /** Limits on the calls that wait, at their owner or at their caller. */
 export const waitingCallsMax = 65_536;
 export const waitingBytesMax: number = 256 * 1024 * 1024;
 
 /**
- * Whether a call may start now. `nested`: only if a running handler has made it, because the partition is draining and
- * may be waiting for that handler. `refuse` is final for the ownership epoch.
+ * Whether a call may start now. `refuse` is final for the ownership epoch. A number means that the partition is draining, and
+ * admits only nested calls beyond that depth, for which its running handlers may be waiting.
  */
-export type Admission = "start" | "nested" | "wait" | "refuse";
+export type Admission = "start" | "wait" | "refuse" | number;
 
 export interface OwnerCall {
   readonly method: string;
@@ -38,8 +39,9 @@ export interface DispatcherOptions {
   readonly runtime: Runtime;
   readonly nodeId: string;
   readonly handlers: ReadonlyMap<string, Registered>;
+  readonly slow: SlowHandlers;
   admission(partition: number, since: number): Admission;
-  tokenOf(partition: number): string;
+  ownershipOf(partition: number): Pick<KeyContext, "token" | "signal">;
 }
 
 interface KeyQueue {
@@ -77,11 +79,14 @@ export class Dispatcher {
     if (this.#waitingCount > 0) for (const queue of [...this.#queues.values()]) this.#advance(queue);
   }
 
-  /** Whether a handler is running for the partition. Those of `handle()` count only `withConcurrent`. */
-  isRunning(partition: number, withConcurrent: boolean): boolean {
-    for (const isSerial of this.#running[partition]?.values() ?? [])
-      if (isSerial || withConcurrent) return true;
-    return false;
+  /** The calls whose handlers are running for the partition. Those of `handle()` count only `withConcurrent`. */
+  *running(partition: number, withConcurrent: boolean): Iterable<OwnerCall> {
+    for (const [call, isSerial] of this.#running[partition] ?? []) if (isSerial || withConcurrent) yield call;
+  }
+
+  /** Whether the method is one of `handlers`. */
+  isSerial(method: string): boolean {
+    return this.#options.handlers.get(method)?.isSerial === true;
   }
 
   /** Resolves when the next running handler ends. */
@@ -106,17 +111,13 @@ export class Dispatcher {
 
   #admissionOf({ partition, attempt }: OwnerCall): Admission {
     const admission = this.#options.admission(partition, attempt.since);
-    return admission === "nested" && attempt.isNested ? "start" : admission;
-  }
-
-  #isSerial({ method }: OwnerCall): boolean {
-    return this.#options.handlers.get(method)?.isSerial === true;
+    return typeof admission === "number" && attempt.depth > admission ? "start" : admission;
   }
 
   /** Handles a call that a handler makes on its own key. Waiting for the key would be a deadlock. */
   #reenter(call: OwnerCall): void {
-    if (this.#isSerial(call)) {
-      const message = `a handler can't call "${call.method}" on its own key, because calls to a key run one at a time`;
+    if (this.isSerial(call.method)) {
+      const message = `a handler can't await "${call.method}" on its own key, because calls to a key run one at a time. For a later call, as from a timer, pass { detached: true }`;
       call.reply.failed(new RingcacheError("CALL_REENTRANT", message));
     } else if (this.#admissionOf(call) === "start") this.#start(call);
     else this.#enqueue(call);
@@ -132,14 +133,16 @@ export class Dispatcher {
     const expire = (): void => {
       this.#remove(queue, call);
       const why =
-        queue.execution === undefined ? `no node served partition ${call.partition}` : "the key wasn't free";
+        queue.execution === undefined
+          ? `no node served partition ${call.partition}`
+          : `"${queue.execution.method}" didn't free the key`;
       call.reply.failed(new RingcacheError("DEADLINE_EXCEEDED", `${why} in time`));
       this.#advance(queue);
     };
     queue.waiting.set(call, runtime.after(call.attempt.waitMs, expire));
     this.#waitingCount++;
     this.#waitingBytes += call.sizeBytes;
-    if (queue.waiting.size === 1 || call.attempt.isNested || this.#admissionOf(call) === "refuse")
+    if (queue.waiting.size === 1 || call.attempt.depth > 0 || this.#admissionOf(call) === "refuse")
       this.#advance(queue);
   }
 
@@ -165,9 +168,9 @@ export class Dispatcher {
     queue.isAdvancing = true;
     for (const call of queue.waiting.keys()) {
       const admission = this.#admissionOf(call);
-      // Only a nested call may overtake this one.
-      if (admission === "nested") continue;
-      const isBlocked = admission === "start" && queue.execution !== undefined && this.#isSerial(call);
+      // Only a deeper call may overtake this one.
+      if (typeof admission === "number") continue;
+      const isBlocked = admission === "start" && queue.execution !== undefined && this.isSerial(call.method);
       if (admission === "wait" || isBlocked) break;
       this.#remove(queue, call);
       if (admission === "refuse") call.reply.refused();
@@ -179,19 +182,21 @@ export class Dispatcher {
   }
 
   #start(call: OwnerCall): void {
-    const { handlers, nodeId, tokenOf } = this.#options;
+    const { handlers, nodeId, ownershipOf } = this.#options;
     const { method, partition, key, payload, from, reply } = call;
     const handler = handlers.get(method);
     if (handler === undefined) reply.failed(methodUnknownError(method, nodeId));
-    else if (!handler.isSerial) this.#run(call, undefined, () => handler.run(payload, { from }));
+    else if (!handler.isSerial)
+      this.#run(call, undefined, () => runHandler(call.parent, () => handler.run(payload, { from })));
     else if (key.startsWith(binaryKeyMark))
       reply.failed(new RingcacheError("KEY_INVALID", `the key of a call to "${method}" must be valid UTF-8`));
     else {
       const queue = this.#queueOf(key);
-      const execution: Execution = { parent: call.parent, isOver: false };
-      const context = { from, key, partition, token: tokenOf(partition) };
+      const execution: Execution = { method, depth: call.attempt.depth, parent: call.parent, isOver: false };
+      const { token, signal } = ownershipOf(partition);
+      const context = { from, key, partition, token, signal };
       queue.execution = execution;
-      this.#run(call, queue, () => executions.run(execution, handler.run, payload, context));
+      this.#run(call, queue, () => runHandler(execution, () => handler.run(payload, context)));
     }
   }
 
@@ -210,12 +215,14 @@ export class Dispatcher {
   async #await(call: OwnerCall, queue: KeyQueue | undefined, outcome: PromiseLike<unknown>): Promise<void> {
     this.#running[call.partition] ??= new Map();
     const running = this.#running[call.partition]!.set(call, queue !== undefined);
+    if (queue !== undefined) this.#options.slow.started(call);
     try {
       const value = await outcome;
       if (running.delete(call)) call.reply.result(value);
     } catch (error) {
       if (running.delete(call)) call.reply.thrown(error);
     }
+    this.#options.slow.ended(call);
     this.#free(queue);
     while (this.#endListeners.length > 0) this.#endListeners.pop()!();
   }

@@ -6,15 +6,27 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { InFlight } from "../../base/in-flight.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { hasLevel10 } from "../../config/release.ts";
 import type { CallHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { featureLevelOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { type CallOptions, type Timeout, timeoutMsOf } from "./call-options.ts";
 import { type Dispatcher, waitingBytesMax, waitingCallsMax } from "./dispatcher.ts";
-import { currentExecution } from "./handlers.ts";
-import type { LocalOutcomes, Resolvers } from "./local-outcomes.ts";
+import { currentExecution, type Execution } from "./handlers.ts";
+import { type Deliver, type LocalOutcomes, type Resolvers, unchangedReply } from "./local-outcomes.ts";
 import { PeerKind } from "./peer-kinds.ts";
-import type { Reply } from "./replies.ts";
-import { type Attempt, decodeAnswer, encodeKeyedCall, keyTextOf, setAttempt } from "./rpc.ts";
+import { EncodedReply, type Reply } from "./replies.ts";
+import {
+  type Attempt,
+  decodeAnswer,
+  decodeCall,
+  depthMax,
+  encodeKeyedCall,
+  keyEndOf,
+  keyTextOf,
+  setAttempt,
+  withoutClone,
+} from "./rpc.ts";
 
 /** Delay before the owner is looked up again, after the called node wasn't the owner or was unreachable. */
 const retryMs = 10;
@@ -22,20 +34,26 @@ const retryMs = 10;
 const replyMsMax = 100;
 
 export interface OwnerCallsOptions {
-  readonly ring: { readonly nodeId: string; readonly peers: Peers; readonly map: PartitionMap };
+  readonly ring: {
+    readonly nodeId: string;
+    readonly config: { readonly requestDeadlineMs: number };
+    readonly peers: Peers;
+    readonly map: PartitionMap;
+  };
   readonly runtime: Runtime;
   readonly dispatcher: Dispatcher;
   readonly local: LocalOutcomes;
 }
 
-export interface OwnerRequest {
-  readonly key: Uint8Array;
+interface OwnerRequest {
   readonly partition: number;
   readonly method: string;
   readonly payload: unknown;
   readonly timeoutMs: number;
-  /** Whether `timeoutMs` also limits a handler on this node. */
-  readonly isTimedLocally: boolean;
+  /** Whether `timeoutMs` also limits a handler of `handle()` on this node. */
+  readonly hasOwnTimeout: boolean;
+  /** See `CallOptions.detached`. */
+  readonly isDetached: boolean;
 }
 
 /** A call from its start to its first outcome, during which it keeps the process alive. */
@@ -44,7 +62,7 @@ class PendingOwnerCall implements Resolvers {
   readonly frame: Buffer;
   readonly number: number;
   readonly endMs: number;
-  readonly parent = currentExecution();
+  readonly parent: Execution | undefined;
   readonly #inFlight: InFlight;
   readonly #release: (() => void) | undefined;
   #resolvers: Resolvers | undefined;
@@ -59,6 +77,7 @@ class PendingOwnerCall implements Resolvers {
   ) {
     this.request = request;
     this.frame = frame;
+    this.parent = request.isDetached ? undefined : currentExecution();
     this.number = number;
     this.endMs = runtime.monotonicMs() + request.timeoutMs;
     this.#inFlight = inFlight;
@@ -108,10 +127,26 @@ export class OwnerCalls {
     this.#options = options;
   }
 
-  call(request: OwnerRequest): Promise<unknown> {
+  call(
+    key: Uint8Array,
+    partition: number,
+    method: string,
+    payload: unknown,
+    timeout: Timeout | undefined,
+  ): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const { runtime } = this.#options;
-      const { key, method, payload, partition, timeoutMs } = request;
+      const { ring, runtime } = this.#options;
+      const ownMs = timeoutMsOf(timeout);
+      const timeoutMs = ownMs ?? ring.config.requestDeadlineMs;
+      const isDetached = (timeout as CallOptions | undefined)?.detached === true;
+      const request = {
+        partition,
+        method,
+        payload,
+        timeoutMs,
+        hasOwnTimeout: ownMs !== undefined,
+        isDetached,
+      };
       const frame = encodeKeyedCall(key, method, payload, partition);
       if (this.#heldCount >= waitingCallsMax || this.#heldBytes > waitingBytesMax)
         throw new RingcacheError("OVERLOADED", "too many calls are waiting for their owners");
@@ -137,7 +172,7 @@ export class OwnerCalls {
   }
 
   #send(call: PendingOwnerCall, leftMs: number): void {
-    const { map, nodeId, peers } = this.#options.ring;
+    const { map, nodeId } = this.#options.ring;
     const { partition } = call.request;
     const route = this.#routeOf(partition);
     const { owner: id, since } = map.assignments[partition]!;
@@ -149,51 +184,57 @@ export class OwnerCalls {
     else if (owner === undefined || wouldOvertake) this.#hold(route, call);
     else {
       const waitMs = Math.ceil(leftMs - Math.min(replyMsMax, leftMs / 10));
-      const attempt = { since, waitMs, isNested: call.parent !== undefined };
+      const depth = call.parent === undefined ? 0 : Math.min(call.parent.depth + 1, depthMax);
+      const attempt = { since, waitMs, depth };
       const sent = new SentCall(call, route, id, () => this.#hold(route, call));
       route.since = since;
       if (id === nodeId) this.#sendLocally(call, sent, attempt, leftMs);
-      else {
-        setAttempt(call.frame, attempt);
-        peers.call(owner, PeerKind.keyedCall, call.frame, leftMs, sent);
-      }
+      else this.#sendRemotely(call, sent, owner, attempt, leftMs);
     }
   }
 
+  #sendRemotely(
+    call: PendingOwnerCall,
+    sent: SentCall,
+    owner: Member,
+    attempt: Attempt,
+    leftMs: number,
+  ): void {
+    const { map, peers } = this.#options.ring;
+    const isCurrent = hasLevel10(featureLevelOf(map));
+    const frame = isCurrent ? call.frame : withoutClone(call.frame, sent);
+    if (frame === undefined) return;
+    setAttempt(frame, isCurrent ? attempt : { ...attempt, depth: Math.min(attempt.depth, 1) });
+    peers.call(owner, PeerKind.keyedCall, frame, leftMs, sent);
+  }
+
+  /** A call to one of `handlers` is encoded and timed like a remote one, so that no outcome depends on the key's owner. */
   #sendLocally(call: PendingOwnerCall, sent: SentCall, attempt: Attempt, leftMs: number): void {
     const { dispatcher, local, ring } = this.#options;
-    const { method, partition, payload, isTimedLocally } = call.request;
-    const outcome = local.of(method, isTimedLocally ? leftMs : undefined, call);
-    const reply: Reply = {
-      result(value) {
-        sent.confirm();
-        outcome.resolve(value);
-      },
-      thrown(error) {
-        sent.confirm();
-        outcome.reject(error);
-      },
-      failed: (error) => reply.thrown(error),
-      refused() {
-        outcome.cancelTimeout();
-        sent.comeBack();
-      },
-      started: () => sent.confirm(),
-    };
-    const key = keyTextOf(call.frame);
-    const { parent, frame } = call;
-    const from = ring.nodeId;
-    dispatcher.submit({
-      method,
-      partition,
-      payload,
-      key,
-      attempt,
-      from,
-      parent,
-      sizeBytes: frame.length,
-      reply,
-    });
+    const { frame, parent, request } = call;
+    const { method, partition } = request;
+    const isSerial = dispatcher.isSerial(method);
+    const started = (): void => sent.confirm();
+    const replyOf = (deliver: Deliver): Reply =>
+      isSerial
+        ? new EncodedReply(
+            { reply: (answer) => deliver(() => sent.reply(answer as Buffer)), replyPartly: started },
+            "clone",
+          )
+        : { ...unchangedReply(sent, deliver), refused: () => deliver(() => sent.comeBack()), started };
+    local.run(method, isSerial || request.hasOwnTimeout ? leftMs : undefined, call, (deliver) =>
+      dispatcher.submit({
+        method,
+        partition,
+        payload: isSerial ? decodeCall(frame, keyEndOf(frame)).payload : request.payload,
+        key: keyTextOf(frame),
+        attempt,
+        from: ring.nodeId,
+        parent,
+        sizeBytes: frame.length,
+        reply: replyOf(deliver),
+      }),
+    );
   }
 
   #routeOf(partition: number): Route {
@@ -230,7 +271,7 @@ export class OwnerCalls {
 }
 
 /** One attempt of a call, which counts as unconfirmed until it has started, ended or come back. */
-class SentCall implements CallHandler {
+class SentCall implements CallHandler, Resolvers {
   readonly #call: PendingOwnerCall;
   readonly #owner: string;
   readonly #hold: () => void;
@@ -247,6 +288,16 @@ class SentCall implements CallHandler {
   confirm(): void {
     if (this.#route !== undefined) this.#route.unconfirmed--;
     this.#route = undefined;
+  }
+
+  resolve(value: unknown): void {
+    this.confirm();
+    this.#call.resolve(value);
+  }
+
+  reject(error: unknown): void {
+    this.confirm();
+    this.#call.reject(error);
   }
 
   comeBack(): void {

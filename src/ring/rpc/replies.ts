@@ -1,7 +1,7 @@
 /** How the outcome of a call reaches its caller. */
 import type { RingcacheError } from "../../base/errors.ts";
 import type { DirectRequest } from "../../peers/messages.ts";
-import { encodeAnswer, encodeFailure, encodeThrown, RpcStatus } from "./rpc.ts";
+import { type Encoding, encodeAnswer, encodeFailure, encodeThrown, RpcStatus } from "./rpc.ts";
 
 /** Exactly one of the methods other than `started` is called, once. */
 export interface Reply {
@@ -16,16 +16,21 @@ export interface Reply {
   started(): void;
 }
 
-export class RemoteReply implements Reply {
-  readonly #request: DirectRequest;
+/** Where the frames of a reply go. */
+export type ReplyTarget = Pick<DirectRequest, "reply" | "replyPartly">;
 
-  constructor(request: DirectRequest) {
+export class EncodedReply implements Reply {
+  readonly #request: ReplyTarget;
+  readonly #encoding: Encoding;
+
+  constructor(request: ReplyTarget, encoding: Encoding) {
     this.#request = request;
+    this.#encoding = encoding;
   }
 
   result(value: unknown): void {
     try {
-      this.#request.reply(encodeAnswer(RpcStatus.ok, value));
+      this.#request.reply(encodeAnswer(RpcStatus.ok, value, this.#encoding));
     } catch (error) {
       this.thrown(error);
     }

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { systemRuntime } from "../../base/runtime.ts";
 import type { DirectRequest, RequestHandler } from "../../peers/messages.ts";
+import { silentLog } from "../../telemetry/log.ts";
 import { emptyMap } from "../partition-map/partition-map.ts";
 import { Calls } from "./calls.ts";
 import type { Handler } from "./handlers.ts";
@@ -16,9 +17,9 @@ class Handlers {
   constructor() {
     const peers = { handleInParts: this.#served.set.bind(this.#served) } as never;
     const ring = { nodeId: "b", config: { requestDeadlineMs: 1 }, peers, map: emptyMap(16), clients: [] };
-    this.#calls = new Calls(ring, systemRuntime, {
+    this.#calls = new Calls(ring, systemRuntime, silentLog, {
       admission: (partition) => (this.#owns(partition) ? "start" : "refuse"),
-      tokenOf: String,
+      ownershipOf: () => ({ token: "1", signal: new AbortController().signal }),
     });
   }
 
@@ -109,7 +110,7 @@ test("a call to a partition that isn't served here runs nothing", async () => {
   };
   const call = async (partition: number) => {
     const frame = encodeKeyedCall(Buffer.from("key"), "count", 1, partition);
-    setAttempt(frame, { since: 0, waitMs: 1_000, isNested: false });
+    setAttempt(frame, { since: 0, waitMs: 1_000, depth: 0 });
     return decodeAnswer(await ask(handlers, frame, owns), "count", "b");
   };
   expect(await call(8)).toEqual({ notOwner: true, payload: undefined });

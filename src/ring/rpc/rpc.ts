@@ -1,19 +1,21 @@
 /**
- * Encodes the calls between the members of a ring, and their replies. A payload is raw bytes or any JSON value. A call to a
- * key's owner includes the partition, so that a former owner refuses it and the caller retries with the new one.
+ * Encodes the calls between the members of a ring, and their replies. A payload is raw bytes, JSON or, from feature level 10, a
+ * structured clone. A call to a key's owner includes the partition, so that a former owner refuses it and the caller retries with
+ * the new one.
  */
 import { isUtf8 } from "node:buffer";
 import { type ErrorCode, messageOf, type Outcome, RingcacheError } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
+import { deserializeClone, isJson, serializeClone } from "./clones.ts";
 
-const Kind = { none: 0, bytes: 1, json: 2 } as const;
+const Kind = { none: 0, bytes: 1, json: 2, clone: 3 } as const;
 /** Only 0.9.0 sends `methodUnknown` and `handlerFailed`, to a caller whose record it hasn't seen yet. */
 export const RpcStatus = {
   ok: 0,
   methodUnknown: 1,
   handlerFailed: 2,
   notOwner: 3,
-  /** Like `handlerFailed`, with the error's name and code. */
+  /** Like `handlerFailed`, with the error's fields. */
   thrown: 4,
   /** The owner has ended the call with an error of its own. */
   failed: 5,
@@ -26,25 +28,40 @@ const keyHeaderBytes = 21;
 /** The maximum payload of a call or reply, so that it fits in a peer message together with its header. */
 export const rpcPayloadSizeBytesMax: number = payloadSizeBytesMax - callHeaderBytes - methodSizeBytesMax;
 
-/** A payload that is ready to be written: nothing, its bytes, or its JSON text. */
-type Serialized = Uint8Array | string | undefined;
+/** What a payload that JSON would alter becomes. */
+export type Encoding = "json" | "clone";
 
-/** Throws FIELD_INVALID. */
-function serialize(payload: unknown): Serialized {
-  if (payload === undefined || payload instanceof Uint8Array) return payload;
-  const text = JSON.stringify(payload);
-  if (text !== undefined) return text;
-  throw new RingcacheError("FIELD_INVALID", "a payload must be bytes or a JSON value");
+function kindOf(payload: unknown, encoding: Encoding): number {
+  if (payload === undefined) return Kind.none;
+  if (encoding === "json") return payload instanceof Uint8Array ? Kind.bytes : Kind.json;
+  if (Buffer.isBuffer(payload)) return Kind.bytes;
+  return isJson(payload) || typeof payload === "function" ? Kind.json : Kind.clone;
 }
 
-/** Allocates a frame whose payload begins at `at`, and has its kind at `kindAt`. Throws VALUE_TOO_LARGE before any copy is made. */
-function frameOf(payload: Serialized, kindAt: number, at: number): Buffer {
-  const sizeBytes = payload === undefined ? 0 : Buffer.byteLength(payload);
+/** Throws FIELD_INVALID, and VALUE_TOO_LARGE before bytes are copied. */
+function serialize(payload: unknown, encoding: Encoding): { kind: number; data: Uint8Array | string } {
+  try {
+    const kind = kindOf(payload, encoding);
+    if (kind === Kind.clone) return { kind, data: serializeClone(payload, checkSize) };
+    const data = kind === Kind.json ? JSON.stringify(payload) : ((payload ?? "") as Uint8Array | string);
+    if (data !== undefined) return { kind, data };
+    throw new TypeError("it has no JSON form");
+  } catch (cause) {
+    if (cause instanceof RingcacheError) throw cause;
+    const message = `a payload or result can't be serialized: ${messageOf(cause)}`;
+    throw new RingcacheError("FIELD_INVALID", message, { cause });
+  }
+}
+
+/** Allocates a frame whose payload begins at `at`, and has its kind at `kindAt`. */
+function frameOf(payload: unknown, encoding: Encoding, kindAt: number, at: number): Buffer {
+  const { kind, data } = serialize(payload, encoding);
+  const sizeBytes = Buffer.byteLength(data);
   checkSize(sizeBytes);
   const frame = Buffer.allocUnsafe(at + sizeBytes);
-  if (typeof payload === "string") frame.write(payload, at);
-  else if (payload !== undefined) frame.set(payload, at);
-  frame[kindAt] = payload === undefined ? Kind.none : typeof payload === "string" ? Kind.json : Kind.bytes;
+  if (typeof data === "string") frame.write(data, at);
+  else frame.set(data, at);
+  frame[kindAt] = kind;
   return frame;
 }
 
@@ -56,6 +73,7 @@ function checkSize(sizeBytes: number): void {
 
 function decodePayload(kind: number | undefined, frame: Buffer, at: number): unknown {
   if (kind === Kind.bytes) return Buffer.from(frame.subarray(at));
+  if (kind === Kind.clone) return deserializeClone(frame.subarray(at));
   return kind === Kind.json ? JSON.parse(frame.toString("utf8", at)) : undefined;
 }
 
@@ -72,9 +90,10 @@ export function encodeCall(
   payload: unknown,
   partition: number = noPartition,
   at = 0,
+  encoding: Encoding = "json",
 ): Buffer {
   const nameBytes = methodSizeOf(method);
-  const frame = frameOf(serialize(payload), at, at + callHeaderBytes + nameBytes);
+  const frame = frameOf(payload, encoding, at, at + callHeaderBytes + nameBytes);
   frame.writeUInt32BE(partition, at + 1);
   frame.writeUInt8(nameBytes, at + 5);
   frame.write(method, at + callHeaderBytes);
@@ -98,18 +117,38 @@ export function decodeCall(frame: Buffer, at = 0): DecodedCall {
   };
 }
 
+/** The keyed call with its payload as JSON or bytes. Fails the call if it has no such form. */
+export function withoutClone(
+  frame: Buffer,
+  call: { failed(error: RingcacheError): void },
+): Buffer | undefined {
+  const keyEnd = keyEndOf(frame);
+  if (frame[keyEnd] !== Kind.clone) return frame;
+  const { method, partition, payload } = decodeCall(frame, keyEnd);
+  try {
+    const converted = encodeCall(method, payload, partition, keyEnd);
+    frame.copy(converted, 0, 0, keyEnd);
+    return converted;
+  } catch (error) {
+    call.failed(error as RingcacheError);
+    return undefined;
+  }
+}
+
+export const depthMax = 255;
+
 /** What one attempt of a keyed call tells the owner. */
 export interface Attempt {
   /** The ownership epoch to which the call is addressed. It starts in no other. */
   readonly since: number;
   /** How long the call may wait for its start. */
   readonly waitMs: number;
-  /** Whether a running handler has made the call. */
-  readonly isNested: boolean;
+  /** How many running handlers have led to the call, up to {@link depthMax}. A nested call has at least 1. */
+  readonly depth: number;
 }
 
 /**
- * Format: u8 nested, f64 since, f64 wait, u32 key length, key, and a call as in {@link encodeCall}. The first three are
+ * Format: u8 depth, f64 since, f64 wait, u32 key length, key, and a call as in {@link encodeCall}. The first three are
  * written by {@link setAttempt}.
  */
 export function encodeKeyedCall(
@@ -118,20 +157,20 @@ export function encodeKeyedCall(
   payload: unknown,
   partition: number,
 ): Buffer {
-  const frame = encodeCall(method, payload, partition, keyHeaderBytes + key.length);
+  const frame = encodeCall(method, payload, partition, keyHeaderBytes + key.length, "clone");
   frame.writeUInt32BE(key.length, 17);
   frame.set(key, keyHeaderBytes);
   return frame;
 }
 
-export function setAttempt(frame: Buffer, { isNested, since, waitMs }: Attempt): void {
-  frame.writeUInt8(isNested ? 1 : 0, 0);
+export function setAttempt(frame: Buffer, { depth, since, waitMs }: Attempt): void {
+  frame.writeUInt8(depth, 0);
   frame.writeDoubleBE(since, 1);
   frame.writeDoubleBE(waitMs, 9);
 }
 
 export function attemptOf(frame: Buffer): Attempt {
-  return { isNested: frame[0] === 1, since: frame.readDoubleBE(1), waitMs: frame.readDoubleBE(9) };
+  return { depth: frame.readUInt8(0), since: frame.readDoubleBE(1), waitMs: frame.readDoubleBE(9) };
 }
 
 /** Where a keyed call's key ends, and the call begins. */
@@ -151,27 +190,31 @@ export function keyTextOf(frame: Buffer): string {
 }
 
 /** Format: u8 status, u8 payload kind, payload. */
-export function encodeAnswer(status: number, payload?: unknown): Buffer {
-  const frame = frameOf(serialize(payload), 1, 2);
+export function encodeAnswer(status: number, payload?: unknown, encoding: Encoding = "json"): Buffer {
+  const frame = frameOf(payload, encoding, 1, 2);
   frame[0] = status;
   return frame;
 }
 
 interface SentError {
   readonly message: string;
-  readonly name?: string;
-  readonly code?: string | number;
+  readonly code?: string;
   readonly outcome?: Outcome;
 }
 
-/** The reply with the status `thrown`. */
+/** The reply with the status `thrown`. It has the error's primitive fields, because others may lead to sockets. */
 export function encodeThrown(thrown: unknown): Buffer {
-  const { name, code }: { name?: unknown; code?: unknown } = Object(thrown);
+  // The exception of a nested call passes through the handlers that don't catch it.
+  if (thrown instanceof RingcacheError && thrown.code === "HANDLER_FAILED" && thrown.cause !== undefined)
+    return encodeThrown(thrown.cause);
+  const error: Record<string, unknown> = typeof thrown === "object" ? Object(thrown) : {};
+  const fields = Object.entries({ ...error, name: error.name, code: error.code, stack: error.stack });
+  const sent = fields.filter(([, value]) => ["string", "number", "boolean"].includes(typeof value));
   return encodeAnswer(RpcStatus.thrown, {
+    ...Object.fromEntries(sent),
     message: messageOf(thrown),
-    ...(typeof name === "string" && { name }),
-    ...((typeof code === "string" || typeof code === "number") && { code }),
-  } satisfies SentError);
+    outcome: undefined,
+  });
 }
 
 /** The reply with the status `failed`. */

@@ -7,7 +7,11 @@
 export const state = {
   /** A draining partition still starts new calls. */
   admitWhileDraining: [
-    { file: "ring/ownership/call-drain.ts", code: 'ownershipEpoch.admission = "nested";', becomes: "" },
+    {
+      file: "ring/ownership/call-drain.ts",
+      code: "ownershipEpoch.admission = depth;",
+      becomes: "void ownershipEpoch;",
+    },
   ],
   /** A partition is released without waiting for its running handlers. */
   releaseWhileRunning: [
@@ -90,7 +94,7 @@ export const state = {
   overlapHandlers: [
     {
       file: "ring/rpc/dispatcher.ts",
-      code: "executions.run(execution, handler.run, payload, context)",
+      code: "runHandler(execution, () => handler.run(payload, context))",
       becomes: "void $&",
     },
   ],

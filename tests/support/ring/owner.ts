@@ -175,7 +175,7 @@ export class Owner {
     this.held = new HeldPartitions(partitions);
     const hooks = new Hooks({ runtime, log: silentLog, whenHookFails });
     [this.hooks, this.own, this.release] = [hooks, hooks.onOwn, hooks.onRelease];
-    const dispatcher = { isRunning: () => false, nextEnd: async () => {}, abandon: () => {} };
+    const dispatcher = { running: () => [], wake: () => {}, nextEnd: async () => {}, abandon: () => {} };
     this.ownership = new Ownership({
       self: a,
       runtime,

@@ -1,7 +1,7 @@
-/** Parses the durations in the library's options. */
-import { type ErrorCode, RingcacheError } from "../../base/errors.ts";
-import { described } from "../../config/options.ts";
-import { type DurationUnit, parseDurationMs, timestampFrom } from "../../input/duration.ts";
+/** Parses the durations in an application's options. */
+import { type ErrorCode, RingcacheError } from "../base/errors.ts";
+import { type DurationUnit, parseDurationMs, timestampFrom } from "../input/duration.ts";
+import { described } from "./options.ts";
 
 /** A number of seconds below 10⁹, which may be fractional, or a string with a unit, such as `"250ms"`, `"5 min"` or `"1h30m"`. */
 export type Duration = number | `${number}${DurationUnit}` | `${number}${string}${DurationUnit}`;

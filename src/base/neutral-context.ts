@@ -1,0 +1,11 @@
+/** Keeps an `AsyncLocalStorage` of the application, such as a request's tenant, from reaching code that serves many requests. */
+import { AsyncResource } from "node:async_hooks";
+
+const type = "ringcache.neutral";
+const atStart = new AsyncResource(type);
+
+/** Runs `work` in the async context in which this module was loaded. */
+export function inNeutralContext<T>(work: () => T): T {
+  // Before Node 24, `enterWith` changes the current resource, so each call needs its own.
+  return atStart.runInAsyncScope(() => new AsyncResource(type)).runInAsyncScope(work);
+}

@@ -1,0 +1,87 @@
+/**
+ * Structured clones of payloads and results. Unlike `structuredClone`, they accept whatever JSON accepts: `toJSON` is
+ * applied, and functions and symbols are omitted.
+ */
+import { types } from "node:util";
+import { DefaultDeserializer, serialize } from "node:v8";
+
+type Fields = Record<string, unknown>;
+
+/** Whether JSON, which is several times faster, yields the same value as a clone. */
+export function isJson(value: unknown, seen?: Set<object>): boolean {
+  if (typeof value === "number") return Number.isFinite(value) && !Object.is(value, -0);
+  if (typeof value !== "object" || value === null)
+    return typeof value === "string" || typeof value === "boolean" || value === null;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if ((prototype !== Object.prototype && prototype !== Array.prototype) || seen?.has(value)) return false;
+  for (const field of Array.isArray(value) ? value : Object.values(value)) {
+    if (typeof field === "object" && field !== null) seen = (seen ?? new Set<object>()).add(value);
+    if (!isJson(field, seen)) return false;
+  }
+  seen?.add(value);
+  return true;
+}
+
+/** `checkSize` gets the size of each binary value before it is copied. */
+export function serializeClone(value: unknown, checkSize: (sizeBytes: number) => void): Buffer {
+  const copies = new Map<object, unknown>();
+  const cloneable = (given: unknown, name: string, usesToJson = true): unknown => {
+    if (typeof given !== "object" || given === null) return isOmitted(given) ? undefined : given;
+    if (ArrayBuffer.isView(given) || types.isArrayBuffer(given)) checkSize(given.byteLength);
+    if (ArrayBuffer.isView(given) || types.isArrayBuffer(given) || types.isDate(given)) return given;
+    const { toJSON } = given as Fields;
+    if (usesToJson && typeof toJSON === "function") return cloneable(toJSON.call(given, name), name, false);
+    if (types.isRegExp(given) || types.isNativeError(given) || types.isBoxedPrimitive(given)) return given;
+    return copies.get(given) ?? copyOf(given, copies, cloneable);
+  };
+  return serialize(cloneable(value, ""));
+}
+
+/** A copy is registered before its contents, which may refer to it. */
+function copyOf(
+  given: object,
+  copies: Map<object, unknown>,
+  cloneable: (value: unknown, name: string) => unknown,
+): object {
+  const registered = <T>(copy: T): T => copies.set(given, copy) && copy;
+  if (types.isMap(given)) {
+    const map = registered(new Map<unknown, unknown>());
+    for (const [key, value] of given) map.set(cloneable(key, ""), cloneable(value, ""));
+    return map;
+  }
+  if (types.isSet(given)) {
+    const set = registered(new Set<unknown>());
+    for (const value of given) set.add(cloneable(value, ""));
+    return set;
+  }
+  // Without a prototype, `__proto__` is a field like any other.
+  const copy: Fields = registered(Array.isArray(given) ? new Array(given.length) : Object.create(null));
+  for (const [name, value] of Object.entries(given))
+    if (!isOmitted(value)) copy[name] = cloneable(value, name);
+  return copy;
+}
+
+function isOmitted(value: unknown): boolean {
+  return typeof value === "function" || typeof value === "symbol";
+}
+
+/** Node documents `_readHostObject` for subclasses, but its types lack it. */
+const Deserializer = DefaultDeserializer as new (
+  bytes: Buffer,
+) => DefaultDeserializer & { _readHostObject(): Uint8Array | DataView };
+
+/** Gives each typed array a buffer of its own. By default it would be a view of the whole message. */
+class CloneDeserializer extends Deserializer {
+  override _readHostObject(): Uint8Array | DataView {
+    const view = super._readHostObject();
+    if (Buffer.isBuffer(view)) return Buffer.from(view);
+    if (!types.isDataView(view)) return view.slice();
+    return new DataView(view.buffer.slice(view.byteOffset, view.byteOffset + view.byteLength));
+  }
+}
+
+export function deserializeClone(bytes: Buffer): unknown {
+  const deserializer = new CloneDeserializer(bytes);
+  deserializer.readHeader();
+  return deserializer.readValue();
+}
