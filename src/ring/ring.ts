@@ -38,6 +38,7 @@ import { HandoverPacing } from "./ownership/handover-pacing.ts";
 import { HeldPartitions } from "./ownership/held-partitions.ts";
 import type { Hook, OwnReason, ReleaseReason } from "./ownership/hook-types.ts";
 import { Hooks } from "./ownership/hooks.ts";
+import { LateSaves } from "./ownership/late-saves.ts";
 import { Ownership } from "./ownership/ownership.ts";
 import type { PartitionHost } from "./ownership/partition-host.ts";
 import { keyBytesOf, type RingKey } from "./partition-map/keys.ts";
@@ -243,6 +244,7 @@ export class Ring extends RingEmitter {
     const { runtime, log, startup } = this.#options;
     const { crashDetector, isolation, takeoverDelay, fencing } = this.#services.health;
     this.#localData.attach(host);
+    if (host === undefined) this.#hooks.lateSaves = new LateSaves(this, runtime);
     const pacing = new HandoverPacing(this, runtime, this.#hooks, this.#held);
     const ownership = new Ownership({
       mapStore: this.#mapStore,

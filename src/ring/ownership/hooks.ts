@@ -18,6 +18,7 @@ import type {
   ReleaseReason,
   WhenHookFails,
 } from "./hook-types.ts";
+import type { LateSaves } from "./late-saves.ts";
 import type { OwnershipEpoch } from "./ownership-epoch.ts";
 
 /** A hook that has run this long is listed among the node's warnings, because requests begin to time out. */
@@ -56,6 +57,8 @@ export class Hooks {
   readonly onRelease: Hook<ReleaseReason>[] = [];
   /** Whether a failed hook holds its ownership change back. */
   readonly retries: boolean;
+  /** Absent in a cache, whose replicas take over without `onRelease`. */
+  lateSaves: LateSaves | undefined;
   readonly #options: HooksOptions;
   #queue: Task[] = [];
   /** At most one of these isn't overdue. */
@@ -237,7 +240,16 @@ export class Hooks {
       ),
     );
     const timeout = this.retries ? runtime.after(timeoutMs, () => this.#timedOut(call)) : undefined;
-    const failure = await this.#invoke(call);
+    let failure: { error: unknown } | undefined;
+    const attempt = async (): Promise<boolean> => {
+      failure = await this.#invoke(call);
+      // A hook that obeys its aborted signal would fail again.
+      return (
+        failure === undefined || [failure.error, Object(failure.error).cause].includes(abort.signal.reason)
+      );
+    };
+    const isLate = reason === "lost" && tasks[0]!.ownershipEpoch.state === "over";
+    await (isLate && this.lateSaves !== undefined ? this.lateSaves.run(attempt) : attempt());
     slow.cancel();
     timeout?.cancel();
     this.#calls.delete(call);

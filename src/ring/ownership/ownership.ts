@@ -95,7 +95,8 @@ export class Ownership {
     };
     this.#activations = new Activations({
       ...shared,
-      waitMs: (assignment) => options.takeoverDelay.leftMs(assignment),
+      waitMs: (assignment) =>
+        Math.max(options.takeoverDelay.leftMs(assignment), options.hooks.lateSaves?.leftMs ?? 0),
       reconciled: () => this.#changes.wake(),
       activated: (ownershipEpoch) => {
         this.#serve(ownershipEpoch);

@@ -9,13 +9,12 @@ import { joinRing } from "ringcache/ring";
 import { openStorage } from "./storage.mjs";
 
 const [kind, optionsJson] = process.argv.slice(2);
-const { folder, listener, saveMs = 0, ...options } = JSON.parse(optionsJson);
+const { folder, listener, binds = true, saveMs = 0, ...options } = JSON.parse(optionsJson);
 const storage = openStorage(folder);
 const keys = Array.from({ length: 200 }, (_, i) => `counter:${i}`);
 const counters = new Map();
 
 const hooks = {
-  whenHookFails: "retry",
   async onOwn(partitions, { ring, cache, reason, token }) {
     storage.note("own starts", ring.nodeId, partitions, [], reason);
     for (const partition of partitions) {
@@ -56,13 +55,15 @@ if (listener) {
     });
   }
 }
-await member.bindToProcess();
+if (binds) await member.bindToProcess();
 
 const commands = {
   add: (by) =>
     Promise.all(
       keys.map((key) => (kind === "ring" ? ring.callOwner(key, "add", by) : member.increment(key, by))),
     ),
+  exit: () => process.exit(0),
+  crash: () => void setImmediate(() => JSON.parse("{")),
   owned: () => ring.ownedPartitions().length,
 };
 console.log(JSON.stringify(["ready"]));

@@ -1,7 +1,8 @@
 /** State that hooks load and save follows its partition without a loss. */
+import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
-import type { Ring } from "../../../src/ring/index.ts";
+import type { JoinRingOptions, Ring } from "../../../src/ring/index.ts";
 import { ask } from "../../support/command.ts";
 import { balanced, gate, join, keys, newCluster, Service, useNats } from "./counters.ts";
 
@@ -48,12 +49,12 @@ test("the last member lets its running handlers end before its onRelease", async
   expect(service.saved).toBe(200);
 });
 
-describe('with whenHookFails: "retry"', () => {
+describe("by default", () => {
   test.each(["beforeLoad", "beforeSave"] as const)(
     "a hook that throws once, %s, loses nothing and fails no call",
     async (step) => {
       const service = new Service();
-      const options = () => ({ api: "handle", whenHookFails: "retry", [step]: failing(1) }) as const;
+      const options = () => ({ api: "handle", [step]: failing(1) }) as const;
       const first = await service.member(options());
       const stop = await service.load();
       const second = await service.member(options());
@@ -115,8 +116,13 @@ describe('with whenHookFails: "retry"', () => {
   });
 });
 
-test("without handlers, a hook that throws counts as finished", async () => {
-  const ring = await join({ ...newCluster(), onOwn: failing(1), onRelease: failing(1) });
+test('with whenHookFails: "continue", a hook that throws counts as finished', async () => {
+  const ring = await join({
+    ...newCluster(),
+    whenHookFails: "continue",
+    onOwn: failing(1),
+    onRelease: failing(1),
+  });
   await balanced(ring);
   await ring.close();
   expect(ring.inside().hooks.failures).toEqual({ onOwn: 1, onRelease: 1 });
@@ -137,7 +143,9 @@ test("hooks get the ring, one reason, and a token that rises with each owner and
           reason,
           token(partition!),
         ]),
-      handlers: { context: (_: undefined, { ring, ...context }) => ({ ...context, node: ring.nodeId }) },
+      handlers: {
+        context: (_: undefined, { ring, signal, ...context }) => ({ ...context, node: ring.nodeId }),
+      },
     });
   const a = await member("a");
   const b = await member("b");
@@ -171,6 +179,71 @@ test.each([1, 3])("no call times out when onOwn takes 2 s and a member joins %i 
   await stop();
   loadMs = 0;
   expect(service.errors).toEqual([]);
+});
+
+describe("a partition's signal", () => {
+  /** Members that keep one poller for each partition, and note any second one. */
+  function pollers(shared: JoinRingOptions = {}) {
+    const cluster = newCluster();
+    const running = new Map<number, string>();
+    const doubled: number[] = [];
+    const member = (node: string, afterStart = () => {}) =>
+      join({
+        ...cluster,
+        ...shared,
+        node,
+        onOwn(partitions, { signalFor }) {
+          for (const partition of partitions) {
+            if (running.has(partition)) doubled.push(partition);
+            running.set(partition, node);
+            signalFor(partition).addEventListener("abort", () => running.delete(partition));
+          }
+          afterStart();
+        },
+      });
+    const on = (node: string) =>
+      [...running].flatMap(([at, id]) => (id === node ? [at] : [])).sort((a, b) => a - b);
+    return { member, doubled, on };
+  }
+
+  test.each([
+    ["no onRelease", () => ({})],
+    ["onRelease", () => ({ onRelease() {} })],
+    ["an onRelease that fails at first", () => ({ onRelease: failing(3) })],
+  ])("leaves one poller through failed loads, moves, a stop and a close, with %s", async (_, options) => {
+    const { member, doubled, on } = pollers(options());
+    const a = await member("a", failing(2));
+    const [b, c] = [await member("b", failing(2)), await member("c")];
+    await balanced(a, b, c);
+    for (const ring of [a, b, c]) expect(on(ring.nodeId)).toEqual(ring.ownedPartitions());
+    await c.close();
+    await balanced(a, b);
+    await a.waitForPartitions();
+    await b.stop();
+    await balanced(a);
+    expect([on("a").length, on("b"), on("c")]).toEqual([64, [], []]);
+    await a.close();
+    expect([on("a"), doubled]).toEqual([[], []]);
+  });
+
+  test("is that of the handlers, and aborts for one that outlasts a move", async () => {
+    const signals: AbortSignal[] = [];
+    const options: JoinRingOptions = {
+      ...newCluster(),
+      partitions: 1,
+      requestDeadlineMs: 500,
+      onOwn: (_, { signalFor }) => signals.push(signalFor(0)),
+      handlers: { poll: (_: undefined, { signal }) => signals.push(signal) && once(signal, "abort") },
+    };
+    const a = await join(options);
+    const b = await join(options);
+    const polled = b.callOwner("key", "poll", undefined, "1m").catch((error) => error);
+    await expect.poll(() => signals.length).toBe(2);
+    expect([signals[0] === signals[1], signals[0]!.aborted]).toEqual([true, false]);
+    await a.drain();
+    expect(await polled).toMatchObject({ outcome: "unknown" });
+    await expect.poll(() => signals.map(({ aborted }) => aborted)).toEqual([true, true, false]);
+  });
 });
 
 describe("a hook that hangs", () => {
@@ -224,7 +297,7 @@ describe("a hook that hangs", () => {
 
   test("makes close() reject, even if its partitions have been lost meanwhile", async () => {
     const onRelease = () => new Promise<void>(() => {});
-    const ring = await join({ ...newCluster(), whenHookFails: "retry", drainTimeoutMs: 200, onRelease });
+    const ring = await join({ ...newCluster(), drainTimeoutMs: 200, onRelease });
     const stopped = ring.stop();
     await expect(ring.close()).rejects.toMatchObject({ code: "HOOK_FAILED" });
     await stopped;

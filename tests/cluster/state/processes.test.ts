@@ -1,9 +1,11 @@
 /** State survives signals and pauses of real processes. */
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { ask } from "../../support/command.ts";
 import { checkHooks, LibraryProcess } from "../../support/processes/library-process.ts";
+import { startNatsServer } from "../../support/servers/nats.ts";
 import { newCluster, useNats } from "./counters.ts";
 import { StorageFolder } from "./storage-folder.ts";
 
@@ -64,6 +66,51 @@ describe.each([
     if (kind === "cache") await expect.poll(() => first.do("add", 0)).toEqual(all(1));
     expect(await first.do("add", 1)).toEqual(all(2));
     expect(before.map((child) => child.stderr)).toEqual(["", ""]);
+  });
+});
+
+describe.each(["ring", "cache"] as const)("the last member of a %s", (kind) => {
+  test.each([undefined, "exit"])(
+    "saves on SIGTERM while NATS is down, with the signal listener %s",
+    async (listener) => {
+      const nats = await startNatsServer();
+      onTestFinished(() => nats.stop());
+      const { start, storage } = deployment(kind, { listener, coordination: nats.url });
+      const member = await start();
+      await member.do("add", 1);
+      await nats.kill();
+      await signal("SIGTERM", member);
+      expect([...storage.values.values()]).toEqual(all(1));
+    },
+  );
+
+  test.each(["SIGTERM", "SIGHUP", "SIGUSR2"] as const)(
+    "saves on %s without bindToProcess()",
+    async (name) => {
+      const { start, storage } = deployment(kind, { binds: false, saveMs: 20 });
+      const member = await start();
+      await member.do("add", 1);
+      await signal(name, member);
+      expect([[...storage.values.values()], member.stderr]).toEqual([all(1), ""]);
+    },
+  );
+
+  test.each(["exit", "crash"])("warns of unsaved state at an %s", async (ending) => {
+    const member = await deployment(kind).start();
+    await member.do("add", 1);
+    member.send(JSON.stringify([0, ending]));
+    await member.exited;
+    expect(member.stderr).toContain("the process is ending before onRelease has saved 64 partitions");
+  });
+
+  test("warns, and exits with code 1, if its onRelease keeps failing", async () => {
+    const { start, storage } = deployment(kind, { drainTimeoutMs: 500 });
+    const member = await start();
+    await member.do("add", 1);
+    rmSync(storage.path, { recursive: true });
+    await signal("SIGTERM", member);
+    expect(await member.exited).toMatchObject({ code: 1 });
+    expect(member.stderr).toContain("onRelease has not saved all partitions");
   });
 });
 

@@ -1,13 +1,16 @@
 /** The code of `docs/guides/owned-state.md` as printed. `../counters.test.ts` puts its example under load. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, type TestContext, test } from "vitest";
 import { ask } from "../../support/command.ts";
-import { NodeProcess } from "../../support/processes/node-process.ts";
+import { freePort } from "../../support/free-port.ts";
+import { NodeProcess, Program } from "../../support/processes/node-process.ts";
 import { recipe } from "../../support/recipes.ts";
 import { needsPrograms } from "../../support/requirements.ts";
 import { startNatsServer } from "../../support/servers/nats.ts";
 import { PostgresServer } from "../../support/servers/postgres.ts";
+import { root } from "../../support/upstream.ts";
 import { projectOf, RecipeProcess } from "./recipe-process.ts";
 
 const counters = recipe("State that follows its owner");
@@ -73,6 +76,43 @@ test("a save that fails halfway cancels the move, and loses no increment", async
   await second.output();
   expect(await add(second, 1)).toEqual(all(3));
 });
+
+test.for(["NATS", "PostgreSQL"])(
+  "a process that can't reach %s for 5 s, but reaches its peers, loses no counter",
+  async (store, context) => {
+    const database = await startDatabase(context);
+    const nats = await startNatsServer();
+    onTestFinished(() => nats.stop());
+    const direct = store === "NATS" ? nats.url : database.url;
+    const tunnelled = new URL(direct);
+    const port = String(await freePort());
+    const openTunnel = async (): Promise<Program> => {
+      const tunnel = new Program(
+        [port, "127.0.0.1", new URL(direct).port],
+        join(root, "tests/coordination/tunnel.mjs"),
+      );
+      onTestFinished(async () => void (await tunnel.kill()));
+      await expect.poll(() => tunnel.stdout).toContain("open");
+      return tunnel;
+    };
+    tunnelled.port = port;
+    const envOf = (url: string) => [
+      `COORDINATION=${url}`,
+      `DATABASE_URL=${store === "NATS" ? database.url : url}`,
+    ];
+    const [project, tunnel] = [projectOf(counters), await openTunnel()];
+    const [first] = [await start(project, envOf(direct)), await start(project, envOf(direct))];
+    const cutOff = await start(project, envOf(tunnelled.href));
+    await add(first, 1);
+    await tunnel.kill();
+    await Promise.all([
+      sleep(5_000),
+      expect.poll(() => cutOff.evaluate("ring.ownedPartitions().length")).toBe(0),
+    ]);
+    await openTunnel();
+    expect(await add(first, 1)).toEqual(all(2));
+  },
+);
 
 test("the counters that write through survive kill -9", async (context) => {
   const env = [`DATABASE_URL=${(await startDatabase(context)).url}`];
