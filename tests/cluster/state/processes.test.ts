@@ -76,11 +76,12 @@ describe.each(["ring", "cache"] as const)("the last member of a %s", (kind) => {
       const nats = await startNatsServer();
       onTestFinished(() => nats.stop());
       const { start, storage } = deployment(kind, { listener, coordination: nats.url });
-      const member = await start();
+      const member = await start({ node: "a" });
       await member.do("add", 1);
       await nats.kill();
       await signal("SIGTERM", member);
       expect([...storage.values.values()]).toEqual(all(1));
+      expect(storage.reasons("release", "a")).toEqual(["closing"]);
     },
   );
 
