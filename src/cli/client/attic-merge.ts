@@ -13,6 +13,7 @@ import {
 import type { MergeRequest } from "../../node/backup/merge-wire.ts";
 import { Precedence } from "../../node/backup/precedence.ts";
 import { Progress, RestoreLog } from "../../node/backup/restore-log.ts";
+import type { SavedPartition } from "../../node/backup/restore-units.ts";
 import { isExpired, SplitCollection } from "../../node/backup/split-collection.ts";
 import { partitionOf, slotOf, slotRange } from "../../ring/partition-map/slots.ts";
 import { imageWith } from "../../storage/image.ts";
@@ -21,7 +22,6 @@ import { CommandError } from "../args/command-error.ts";
 import { type Clock, clockOf, type Importer } from "./importer.ts";
 import { type PartitionSnapshot, type ReadOptions, readPartition } from "./read-partition.ts";
 import type { RestoreTally } from "./restore-tally.ts";
-import type { SavedPartition } from "./restore-units.ts";
 import type { RetryPolicy } from "./retry-policy.ts";
 
 /** A batch is one write, which must not stall its node. */

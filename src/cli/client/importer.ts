@@ -2,11 +2,11 @@
 import type { Runtime } from "../../base/runtime.ts";
 import type { Imported } from "../../node/backup/import.ts";
 import { encodeMerge, type MergeReply, type MergeRequest } from "../../node/backup/merge-wire.ts";
+import type { RestoreUnit } from "../../node/backup/restore-units.ts";
 import { SplitCollection } from "../../node/backup/split-collection.ts";
 import { imageWith } from "../../storage/image.ts";
 import { CommandError } from "../args/command-error.ts";
 import { printable } from "../terminal/printable.ts";
-import type { RestoreUnit } from "./restore-units.ts";
 import type { RetryPolicy } from "./retry-policy.ts";
 
 /** A staging key can be lost to eviction, expiry or a failover. */

@@ -2,6 +2,13 @@ import { messageOf } from "../../base/errors.ts";
 import { keepAlive } from "../../base/runtime.ts";
 import { BackupReader } from "../../disk/backup-file.ts";
 import type { AtticEntry } from "../../node/backup/merge-plan.ts";
+import {
+  firstOccurrences,
+  type KeyFilter,
+  type RestoreUnit,
+  type SavedPartition,
+  unitVisitor,
+} from "../../node/backup/restore-units.ts";
 import { SplitCollection } from "../../node/backup/split-collection.ts";
 import { CommandError } from "../args/command-error.ts";
 import { type Attic, isAtticFile, listAttic } from "../client/attic.ts";
@@ -10,13 +17,6 @@ import { type Source, withSource } from "../client/backup-files.ts";
 import { type ClientContext, printResult } from "../client/client.ts";
 import { clockOf, Importer } from "../client/importer.ts";
 import { RestoreTally } from "../client/restore-tally.ts";
-import {
-  firstOccurrences,
-  type KeyFilter,
-  type RestoreUnit,
-  type SavedPartition,
-  unitVisitor,
-} from "../client/restore-units.ts";
 import { RetryPolicy } from "../client/retry-policy.ts";
 import { printable } from "../terminal/printable.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";

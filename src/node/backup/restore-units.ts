@@ -3,12 +3,12 @@
 import type { Runtime } from "../../base/runtime.ts";
 import type { BackupVisitor } from "../../disk/backup-file.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
-import type { ExportMetadata } from "../../node/backup/exported-partition.ts";
-import { type BackupEntry, SplitCollection } from "../../node/backup/split-collection.ts";
 import { Flag } from "../../storage/extension.ts";
 import { seedBytes, seedOf } from "../../storage/hash.ts";
 import { readImage } from "../../storage/image.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
+import type { ExportMetadata } from "./exported-partition.ts";
+import { type BackupEntry, SplitCollection } from "./split-collection.ts";
 
 /** The entries of one image, or a collection that is too large for one write. */
 export type RestoreUnit = readonly BackupEntry[] | SplitCollection;
