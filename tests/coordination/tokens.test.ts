@@ -1,4 +1,5 @@
 /** Fencing tokens and versions after the coordination store was replaced. */
+import { cpSync } from "node:fs";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { type Cache, createCache, type NodeOptions } from "../../src/index.ts";
 import { ownershipTokenOf } from "../../src/ring/partition-map/tokens.ts";
@@ -22,8 +23,8 @@ async function open(options: NodeOptions): Promise<Cache> {
   return cache;
 }
 
-async function start(coordination: string): Promise<SharedProcess> {
-  const child = new SharedProcess({ coordination, partitions: 4 });
+async function start(coordination: string, node?: string): Promise<SharedProcess> {
+  const child = new SharedProcess({ coordination, partitions: 4, ...(node && { node }) });
   onTestFinished(async () => void (await child.kill()));
   return await child.ready();
 }
@@ -100,6 +101,55 @@ test("a cluster that returns from its data folder to a new store exceeds one tha
     await tokensOf({ coordination: temporaryFolder() }),
     await tokensOf({ coordination: temporaryFolder(), data }),
   );
+});
+
+test.for([false, true])(
+  "a cluster that returns to its store exceeds one that ran meanwhile; with a data folder: %s",
+  async (hasData) => {
+    const options = () => ({
+      coordination: temporaryFolder(),
+      ...(hasData && { data: { dir: temporaryFolder() } }),
+    });
+    const [one, other] = [options(), options()];
+    const rounds = [];
+    for (const each of [one, other, one, other]) rounds.push(await tokensOf(each));
+    expectRising(...rounds);
+  },
+);
+
+test("tokens and versions rise when a cluster starts on an older copy of its store", async () => {
+  const [coordination, copy] = [temporaryFolder(), temporaryFolder()];
+  const first = await tokensOf({ coordination });
+  cpSync(coordination, copy, { recursive: true });
+  expectRising(first, await tokensOf({ coordination }, 5), await tokensOf({ coordination: copy }));
+});
+
+test.for(backends)(
+  "a cluster that was killed in $name exceeds one that ran before its restart",
+  async (backend) => {
+    const { url } = await startStore(backend);
+    const killed = [await start(url, "a"), await start(url, "b")];
+    await killed[0]!.run(takeToken);
+    await Promise.all(killed.map((member) => member.kill()));
+    const [between] = await tokensOf({ coordination: temporaryFolder() });
+    for (const member of await Promise.all([start(url, "a"), start(url, "b")]))
+      expectRising([between!], [await member.run<string>(takeToken)]);
+  },
+);
+
+test("a rolling restart and a failover keep the versions", async () => {
+  const coordination = temporaryFolder();
+  const first = await start(coordination);
+  await first.fill(1);
+  const versionAt = (child: SharedProcess) =>
+    child.run<string>('return (await cache.entry("key:0")).version');
+  const version = await versionAt(first);
+  const second = await start(coordination);
+  await first.run("await cache.close()");
+  const third = await start(coordination);
+  await expect.poll(() => third.run("return cache.status()")).toMatchObject({ unsettled_partitions: 0 });
+  await second.kill();
+  expect(await versionAt(third)).toBe(version);
 });
 
 test("after recover --cluster, tokens exceed those of the replaced cluster, whose clock was ahead", async () => {

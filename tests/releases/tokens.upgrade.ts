@@ -4,7 +4,7 @@ import { SharedProcess } from "../support/shared-process.ts";
 import { temporaryFolder } from "./compatibility/stored-cluster.ts";
 import { folderOf, lastRelease } from "./releases.ts";
 
-test("an upgrade from 0.8.0 keeps the values and the order of tokens and versions, and a new store raises them", async () => {
+test("an upgrade from 0.8.0 keeps the values and the order of tokens and versions, and a full stop raises them", async () => {
   const tokens: string[] = [];
   const takeToken = async (child: SharedProcess): Promise<void> => {
     tokens.push(
@@ -40,5 +40,6 @@ test("an upgrade from 0.8.0 keeps the values and the order of tokens and version
 
   await current.kill();
   await start(temporaryFolder());
+  await start(store);
   expect(tokens).toEqual([...new Set(tokens)].sort());
 });

@@ -21,6 +21,7 @@ import { GracePeriods, type GracePeriodsOptions } from "./grace-periods.ts";
 import { LeaderElection } from "./leader-election.ts";
 import { purgeDepartedNodes } from "./leavers.ts";
 import { logMap } from "./map-log.ts";
+import { withRestartTokens } from "./restart.ts";
 import { Roster } from "./roster.ts";
 import { logRaisedLevel, Upgrade, withStartLevel } from "./upgrade.ts";
 
@@ -273,7 +274,7 @@ export class Coordinator {
   }
 
   #nextMap(map: PartitionMap): PartitionMap | undefined {
-    const { backups: replicaCount, membership } = this.#options;
+    const { backups: replicaCount, membership, runtime } = this.#options;
     const reports = membership.reports();
     const disks = new Map(reports.flatMap(({ incarnation, disk }) => (disk ? [[incarnation, disk]] : [])));
     // A holder that is about to be declared dead must not be promoted: the assignment would drop the disks
@@ -287,7 +288,7 @@ export class Coordinator {
     const input = this.#grace.review(map, this.#admittedMembers(map), disks, this.#options.mapStore.newerMap);
     const next =
       input && plan(map, input.members, { ...input, replicaCount, disks, separated: separations(reports) });
-    return next && withStartLevel(next, map, membership.clients());
+    return next && withStartLevel(withRestartTokens(next, map, runtime.wallMs()), map, membership.clients());
   }
 
   #isAboutToBeMarkedDead(member: Member): boolean {

@@ -1,10 +1,10 @@
 /**
  * The 25 digits of fencing tokens and entry versions: a *token epoch*, followed by a count within it.
  *
- * Epochs restart with the coordination store. A token epoch is therefore an epoch plus the map's `tokenBase`, which is
- * the cluster's founding time in steps of 4 ms. Maps are published far less often than that, so the clock overtakes the
- * token epochs of an earlier cluster. With a base they have 12 digits, from 1995 to 2095. Without one they have 10, of which
- * the first is 0, as in a cluster that was founded before 0.9.0.
+ * Epochs restart with the coordination store. A token epoch is therefore an epoch plus the map's `tokenBase`, which sets it
+ * to the time of the cluster's last start, in steps of 4 ms. Maps are published far less often than that, so the clock
+ * overtakes the token epochs of an earlier cluster. With a base they have 12 digits, from 1995 to 2095. Without one they have
+ * 10, of which the first is 0, as in a cluster that has run since before 0.9.0.
  */
 
 import type { PartitionMap } from "./partition-map.ts";
