@@ -66,7 +66,7 @@ export const suitesByPath = {
   "src/node/": node,
   "src/node/backup/": persistence,
   "src/node/join-wait": ["tests/http/joining"],
-  "src/node/hook-access": ownedState,
+  "src/node/hook-": ownedState,
   "src/node/memory/": memory,
   "src/engine/keyspace/": ["tests/redis/"],
   "src/node/near/": inTests("library", "near", "shared-cache"),

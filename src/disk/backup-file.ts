@@ -45,8 +45,16 @@ export class BackupWriter {
 
   /** `atMs`: since 1970; `images`: see `PartitionStore.image`. */
   async add(partition: number, atMs: number, about: Uint8Array, images: Iterable<Uint8Array>): Promise<void> {
+    for await (const _ of this.addInSteps(partition, atMs, about, images));
+  }
+
+  /** Like {@link add}, but yields before it takes each image, so that the caller can pause. */
+  async *addInSteps(
+    ...[partition, atMs, about, images]: Parameters<BackupWriter["add"]>
+  ): AsyncGenerator<void> {
     await this.#writer.begin(partition, 0, atMs, about);
-    for (const image of images) await this.#writer.add(FrameKind.image, image);
+    yield;
+    for (const image of images) yield await this.#writer.add(FrameKind.image, image);
     await this.#writer.end(0, false);
     this.#partitions++;
   }

@@ -24,7 +24,7 @@ export async function assemble(options: CacheNodeOptions): Promise<NodeParts> {
     persistence = await openPersistence(options, stores, startup);
     const disk = await persistence?.found();
     const about = advertised(options, stores);
-    const { onOwn, onRelease } = withAccess(options, runtime, () => parts!.partitions);
+    const { onOwn, onRelease } = withAccess(options, () => parts!.partitions);
     const opened = await Ring.open(
       { ...options, onOwn, onRelease, startup, about, ...(disk && { disk }) },
       "cache",

@@ -4,11 +4,14 @@
  */
 import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, sleep } from "../base/runtime.ts";
+import { described } from "../config/options.ts";
 import type { Request } from "../engine/keyspace/operation.ts";
 import type { Result } from "../engine/keyspace/result.ts";
 import { type HookSettings, wrapHooks } from "../ring/ownership/hook-types.ts";
 import type { Ring } from "../ring/ring.ts";
+import type { Log } from "../telemetry/log.ts";
 import type { OwnedPartition } from "./partition/owned-partition.ts";
+import type { Partition } from "./partition/partition.ts";
 import type { Partitions } from "./partition/partitions.ts";
 
 /** How often a load checks whether the disk and the replicas have caught up. */
@@ -16,14 +19,18 @@ const congestedPollMs = 5;
 
 export type NodeHooks = HookSettings<{ readonly ring: Ring; readonly access: HookAccess }>;
 
+interface Services {
+  readonly runtime: Runtime;
+  readonly log: Log;
+}
+
 /** Gives each call of a hook its access, and revokes that when the call ends. */
 export function withAccess(
-  hooks: NodeHooks,
-  runtime: Runtime,
+  options: NodeHooks & Services,
   owner: () => Partitions,
 ): HookSettings<{ readonly ring: Ring }> {
-  return wrapHooks(hooks, (hook) => async (partitions, context) => {
-    const access = new HookAccess(context.ring, runtime, owner(), partitions, context.reason);
+  return wrapHooks(options, (hook) => async (partitions, context) => {
+    const access = new HookAccess(context.ring, options, owner(), partitions, context.reason);
     try {
       await hook(partitions, { ...context, access });
     } finally {
@@ -33,17 +40,25 @@ export function withAccess(
 }
 
 export class HookAccess {
-  readonly #ring: Ring;
-  readonly #runtime: Runtime;
+  readonly ring: Ring;
+  readonly runtime: Runtime;
+  readonly log: Log;
   readonly #all: Partitions;
   /** As of the hook's start, because a partition may be lost and owned again meanwhile. */
   readonly #owned: ReadonlyMap<number, OwnedPartition | undefined>;
   readonly #reason: string;
   #isRevoked = false;
 
-  constructor(ring: Ring, runtime: Runtime, all: Partitions, partitions: readonly number[], reason: string) {
-    this.#ring = ring;
-    this.#runtime = runtime;
+  constructor(
+    ring: Ring,
+    services: Services,
+    all: Partitions,
+    partitions: readonly number[],
+    reason: string,
+  ) {
+    this.ring = ring;
+    this.runtime = services.runtime;
+    this.log = services.log;
     this.#all = all;
     this.#owned = new Map(partitions.map((partition) => [partition, all.find(partition)]));
     this.#reason = reason;
@@ -59,7 +74,7 @@ export class HookAccess {
 
   /** The key's partition, or undefined if that isn't one of the hook's. */
   partitionOf(key: Buffer): number | undefined {
-    const partition = this.#ring.partitionFor(key);
+    const partition = this.ring.partitionFor(key);
     return this.#owned.has(partition) ? partition : undefined;
   }
 
@@ -91,9 +106,15 @@ export class HookAccess {
         failure = error;
       },
     };
-    this.#present(partition).submit(request, listener, 0, this.#runtime.wallMs(), undefined, false, true);
+    this.#present(partition).submit(request, listener, 0, this.runtime.wallMs(), undefined, false, true);
     if (failure !== undefined) throw failure;
     return outcome;
+  }
+
+  /** For reading only, and valid until the next `await`. Throws CLOSED, and HOOK_RESTRICTED for another partition. */
+  dataOf(partition: number): Partition {
+    if (this.#owned.has(partition)) return this.#present(partition).data;
+    throw new RingcacheError("HOOK_RESTRICTED", `${described(partition)} isn't one of the hook's partitions`);
   }
 
   /** Whether the partition would refuse a request now, because its disk or a replica is behind. */
@@ -103,8 +124,8 @@ export class HookAccess {
 
   /** Lets the event loop run, and waits while the partition is congested. */
   async pause(partition: number): Promise<void> {
-    await new Promise<void>((resolve) => this.#runtime.soon(resolve));
-    while (this.isCongested(partition)) await sleep(this.#runtime, congestedPollMs);
+    await new Promise<void>((resolve) => this.runtime.soon(resolve));
+    while (this.isCongested(partition)) await sleep(this.runtime, congestedPollMs);
   }
 
   #present(partition: number): OwnedPartition {

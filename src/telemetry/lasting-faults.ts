@@ -180,6 +180,10 @@ export const lastingFaults: Partial<Record<LogEvent, LastingFault>> = {
   "traces-unavailable": { code: "RINGCACHE_OPTION", remedy: "Install @opentelemetry/api beside ringcache." },
   "hook-slow": { code: "RINGCACHE_OPTION", remedy: "Do long work outside the hook." },
   "hook-failed": { code: "RINGCACHE_OPTION" },
+  "hook-skipped": {
+    code: "RINGCACHE_DATA",
+    remedy: "To save all entries, use cache.entries({ backup: partition }).",
+  },
   "handler-slow": { code: "RINGCACHE_DATA", remedy: "Shorten the handlers, or raise requestDeadlineMs." },
   "handler-stuck": { code: "RINGCACHE_OPTION", remedy: "Give whatever it awaits a timeout." },
   "release-incomplete": { code: "RINGCACHE_DATA" },

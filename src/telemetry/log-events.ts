@@ -668,6 +668,11 @@ export const logEvents = {
     fields: { hook: "`onOwn` or `onRelease`", partitions: "partition numbers", error },
     meaning: 'An application hook threw. It is repeated, unless `whenHookFails` is `"continue"`.',
   },
+  "hook-skipped": {
+    level: "warn",
+    fields: { entries: "their number", error },
+    meaning: "A hook's `cache` left out values that its serializer can't decode.",
+  },
   "handler-slow": {
     level: "warn",
     fields: { partitions: "partition numbers" },

@@ -165,6 +165,8 @@ export const operationFields = {
   markSaved: { ...version, expiry: "number" },
   markFailed: { message: "value" },
   forgetSaved: {},
+  /** `shiftMs` is added to each of the record's times. */
+  putRecord: { recordFlags: "number", expiresAtMs: "number", shiftMs: "number", record: "value" },
 
   members: { flags },
   countMembers: { flags },

@@ -153,6 +153,8 @@ export const Code = {
   markFailed: 140,
   forgetSaved: 141,
   addUnsaved: 142,
+  /** Stores a record of a backup with all its metadata. Needs feature level 10 if it is sent to another node. */
+  putRecord: 143,
   /** See `engine/operations/types/staging.ts`. */
   stage: 254,
   swap: 255,

@@ -122,6 +122,7 @@ const released: readonly (readonly [code: number, name: string, form: string, fi
   [140, "markFailed", "v", "message"],
   [141, "forgetSaved", "", ""],
   [142, "addUnsaved", "n", "delta"],
+  [143, "putRecord", "nnnv", "recordFlags expiresAtMs shiftMs record"],
   [254, "stage", "fnv", "flags offset page"],
   [255, "swap", "nn", "count expiry"],
 ];

@@ -124,6 +124,7 @@ const rows: Readonly<Record<keyof typeof Code, Definition>> = {
   markSaved: row("free", backed.markSaved, cost.ofFind),
   markFailed: row("read", backed.markFailed),
   forgetSaved: row("free", backed.forgetSaved, cost.ofKeys, Kind.delete),
+  putRecord: row("add", entries.putRecord, cost.ofPut, Kind.set),
   outdate: row("free", entries.outdate, cost.ofKeys),
   nearFind: row("read", entries.nearFind, cost.ofFind, Kind.get),
   dump: ofCollection("read", dumps.dump),

@@ -1,7 +1,7 @@
 /** The `cache` that a hook gets: the entries of its partitions, while other callers wait. */
 import { isUtf8 } from "node:buffer";
+import { counted } from "../../base/counted.ts";
 import { RingcacheError } from "../../base/errors.ts";
-import { type Runtime, systemRuntime } from "../../base/runtime.ts";
 import { described, requireIterable, requireOptions } from "../../config/options.ts";
 import { atomicBatchOf, Code, ofKey } from "../../engine/keyspace/operation.ts";
 import { isFailure } from "../../engine/keyspace/result.ts";
@@ -9,11 +9,13 @@ import { unrestorableTagBytes } from "../../engine/keyspace/unrestorable-tag.ts"
 import { scanOf } from "../../engine/operations/databases.ts";
 import { type Found, foundOf, isNegative, putOf } from "../../engine/operations/types/entries.ts";
 import type { HookAccess, NodeHooks } from "../../node/hook-access.ts";
+import { backupOf, restoreBackup } from "../../node/hook-backups.ts";
 import { type HookSettings, type OwnershipChange, wrapHooks } from "../../ring/ownership/hook-types.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import type { Span } from "../../storage/span.ts";
+import { redactedMessageOf } from "../../telemetry/redaction.ts";
 import { Codec, type CodecOptions } from "../encoding/codec.ts";
 import { keyBytes, requireKey } from "../encoding/keys.ts";
 import { Results } from "../encoding/results.ts";
@@ -30,16 +32,22 @@ export interface CacheHookContext<Reason, V = unknown> extends OwnershipChange<R
 }
 
 /**
- * Keys of other partitions are listed in `errors`. Any other failure rejects the call, so that a partial load or save can't
- * pass for complete. Every method throws CLOSED once the hook has ended, or if its partitions are lost.
+ * Keys of other partitions, and values that can't be decoded, are listed in `errors`. Any other failure rejects the call. Every
+ * method throws CLOSED once the hook has ended, or if its partitions are lost.
  */
 export interface HookCache<V = unknown> {
   /** Missing keys are omitted. Renews no idle timeout. */
   getMany(keys: Iterable<string>): Promise<Results<V>>;
   /** Throws HOOK_RESTRICTED unless the hook is `onOwn` with reason `"empty"`. */
   setMany(entries: Iterable<readonly [string, V]>, options?: EntryOptions): Promise<Results<true>>;
-  /** Yields the entries whose keys have the prefix, except locks, collections and cached query results. */
+  /** Returns the number of entries stored. Also throws DATA_CORRUPT and DATA_DIR_TOO_NEW. */
+  setMany(from: {
+    readonly backup: Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
+  }): Promise<number>;
+  /** Yields the values of database 0, except locks, collections, cached query results and those that can't be decoded. */
   entries(options?: { readonly prefix?: string }): AsyncGenerator<[string, V], void>;
+  /** Yields a backup of that partition, in chunks. */
+  entries(options: { readonly backup: number }): AsyncGenerator<Buffer, void>;
 }
 
 export interface CacheHooks<V>
@@ -52,7 +60,7 @@ export interface CacheHooks<V>
 export function nodeHooksOf<V>(options: CacheHooks<V>): NodeHooks {
   const codec = new Codec(options);
   return wrapHooks(options, (hook) => (partitions, { access, ...context }) => {
-    const cache = new PartitionEntries(access, codec, options.defaults, systemRuntime);
+    const cache = new PartitionEntries(access, codec, options.defaults);
     return cache.during(() => hook(partitions, { ...context, cache }));
   });
 }
@@ -61,20 +69,25 @@ class PartitionEntries<V> implements HookCache<V> {
   readonly #access: HookAccess;
   readonly #codec: Codec<V>;
   readonly #defaults: EntryOptions | undefined;
-  readonly #runtime: Runtime;
   readonly #writes = new Set<Promise<unknown>>();
+  #skipped: { readonly entries: number; readonly error: unknown } | undefined;
 
-  constructor(access: HookAccess, codec: Codec<V>, defaults: EntryOptions | undefined, runtime: Runtime) {
+  constructor(access: HookAccess, codec: Codec<V>, defaults: EntryOptions | undefined) {
     this.#access = access;
     this.#codec = codec;
     this.#defaults = defaults;
-    this.#runtime = runtime;
   }
 
   /** Runs the hook, and then waits for the writes that it hasn't awaited. */
   async during(hook: () => unknown): Promise<void> {
     await hook();
     await Promise.all(this.#writes);
+    if (this.#skipped === undefined) return;
+    const { entries, error } = this.#skipped;
+    this.#access.log.warn(
+      { event: "hook-skipped", entries, error: redactedMessageOf(error) },
+      `a hook's cache left out ${counted(entries, "value")} that its serializer can't decode`,
+    );
   }
 
   async getMany(keys: Iterable<string>): Promise<Results<V>> {
@@ -88,21 +101,30 @@ class PartitionEntries<V> implements HookCache<V> {
       if (++count % chunkEntries === 0 || this.#access.isCongested(partition))
         await this.#access.pause(partition);
       const found = this.#find(partition, key);
-      if (found !== undefined) results.set(name, await this.#codec.decodeResult(found, name));
+      if (found === undefined) continue;
+      const decoded = await this.#decode(found, name);
+      if ("value" in decoded) results.set(name, decoded.value);
+      else results.errors.set(name, decoded.error as Error);
     }
     return results;
   }
 
-  setMany(entries: Iterable<readonly [string, V]>, options?: EntryOptions): Promise<Results<true>> {
-    const written: Promise<Results<true>> = this.#setMany(entries, options).finally(() =>
-      this.#writes.delete(written),
-    );
+  setMany(entries: Iterable<readonly [string, V]>, options?: EntryOptions): Promise<Results<true>>;
+  setMany(from: { readonly backup: unknown }): Promise<number>;
+  setMany(given: Iterable<readonly [string, V]> | { readonly backup: unknown }, options?: EntryOptions) {
+    const writing = hasBackup(given) ? this.#restore(given, options) : this.#setMany(given, options);
+    const written: Promise<unknown> = writing.finally(() => this.#writes.delete(written));
     this.#writes.add(written);
     return written;
   }
 
-  async *entries(options: { readonly prefix?: string } = {}): AsyncGenerator<[string, V], void> {
-    requireOptions(options, ["prefix"], "entries", '{ prefix: "user:" }');
+  entries(options?: { readonly prefix?: string }): AsyncGenerator<[string, V], void>;
+  entries(options: { readonly backup: number }): AsyncGenerator<Buffer, void>;
+  async *entries(
+    options: { readonly prefix?: string } | { readonly backup: number } = {},
+  ): AsyncGenerator<unknown, void> {
+    requireOptions(options, [hasBackup(options) ? "backup" : "prefix"], "entries", '{ prefix: "user:" }');
+    if (hasBackup(options)) return yield* backupOf(this.#access, options.backup);
     const { prefix = "" } = options;
     if (typeof prefix !== "string")
       throw new RingcacheError("OPTION_INVALID", `prefix must be a string, not ${described(prefix)}`);
@@ -110,10 +132,26 @@ class PartitionEntries<V> implements HookCache<V> {
       for await (const key of this.#keysOf(partition)) {
         const name = key.toString("utf8");
         const found = name.startsWith(prefix) ? this.#find(partition, key) : undefined;
-        if (found !== undefined && isSaveable(found))
-          yield [name, await this.#codec.decodeResult(found, name)];
+        if (found === undefined || !isSaveable(found)) continue;
+        const decoded = await this.#decode(found, name);
+        if ("value" in decoded) yield [name, decoded.value];
       }
     }
+  }
+
+  /** Never rejects. Any client can store such a value, and it would fail every retry of the hook. */
+  async #decode(found: Found, name: string): Promise<{ value: V } | { error: unknown }> {
+    try {
+      return { value: await this.#codec.decodeResult(found, name) };
+    } catch (error) {
+      this.#skipped = { entries: (this.#skipped?.entries ?? 0) + 1, error };
+      return { error };
+    }
+  }
+
+  async #restore(from: { readonly backup: unknown }, options: EntryOptions | undefined): Promise<number> {
+    requireOptions({ ...from, ...options }, ["backup"], "setMany", "{ backup }");
+    return await restoreBackup(this.#access, from.backup);
   }
 
   async #setMany(
@@ -133,7 +171,7 @@ class PartitionEntries<V> implements HookCache<V> {
       const { bytes, flags, plainBytes } = await this.#codec.encodeForStorage(value);
       if (++count % chunkEntries === 0 || this.#access.isCongested(partition))
         await this.#access.pause(partition);
-      const put = putWith(options, this.#defaults, "setMany", this.#runtime);
+      const put = putWith(options, this.#defaults, "setMany", this.#access.runtime);
       const result = this.#access.execute(
         partition,
         putOf(key, bytes, { ...put, flags, plainBytes, isDated: true }),
@@ -174,6 +212,10 @@ class PartitionEntries<V> implements HookCache<V> {
       yield* found.map(({ buffer }) => Buffer.from(buffer)).filter((key) => key.length > 0 && isUtf8(key));
     }
   }
+}
+
+function hasBackup(given: unknown): given is { readonly backup: unknown } {
+  return "backup" in Object(given);
 }
 
 function isSaveable({ flags, tags }: Found): boolean {

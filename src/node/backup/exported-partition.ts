@@ -16,6 +16,7 @@ import { LazyFree } from "../partition/lazy-free.ts";
 import { applyRecords } from "../replication/transfer-wire.ts";
 import type { Chunk, ExportBegin } from "./chunk.ts";
 import type { Origin } from "./origin.ts";
+import type { BackupEntry } from "./split-collection.ts";
 
 const imageBytes = 64 * 1024;
 /** The size of one part of a large collection. It must not exceed what one operation can add. */
@@ -118,12 +119,13 @@ export function freeInvalidated(store: PartitionStore, lsn: number, nowMs: numbe
   while (lazyFree.step(nowMs, freedPerStep) > 0);
 }
 
-export function* imagesOf(store: PartitionStore): Generator<Buffer> {
+/** With a `filter`, images may be empty, so that each step is short. Entries may be removed between steps. */
+export function* imagesOf(store: PartitionStore, filter?: EntryFilter): Generator<Buffer> {
   for (let cursor = 0; cursor < cursorEnd; ) {
-    if (store.fragments > 0) {
+    if (store.fragments > 0 || filter !== undefined) {
       const large: Key[] = [];
-      const { entries, next } = entriesFrom(store, cursor, large);
-      if (entries.length > 0) yield imageWith(entries);
+      const { entries, next } = entriesFrom(store, cursor, large, filter);
+      if (entries.length > 0 || filter !== undefined) yield imageWith(entries);
       for (const key of large) yield* imagesOfLarge(store, key);
       cursor = next;
       continue;
@@ -134,20 +136,23 @@ export function* imagesOf(store: PartitionStore): Generator<Buffer> {
   }
 }
 
-type NamedEntry = Parameters<typeof imageWith>[0][0];
+type EntryFilter = (entry: BackupEntry) => boolean;
 
 /** Skips fragments, which don't identify their keys. The keys of large collections go to `large` instead. */
 function entriesFrom(
   store: PartitionStore,
   cursor: number,
   large: Key[],
-): { entries: NamedEntry[]; next: number } {
-  const entries: NamedEntry[] = [];
+  filter: EntryFilter | undefined,
+): { entries: BackupEntry[]; next: number } {
+  const entries: BackupEntry[] = [];
   let sizeBytes = 0;
   const next = store.scan(cursor, entriesAtOnce, Number.NEGATIVE_INFINITY, (key, entry) => {
-    const { expiresAtMs, version, flags } = entry;
+    const { value, expiresAtMs, version, flags } = entry;
+    const named = { key, value, expiresAtMs, version, flags };
+    if (filter?.(named) === false) return true;
     if (isLarge(flags)) large.push(keyOf(Buffer.from(key)));
-    else entries.push({ key, value: entry.value, expiresAtMs, version, flags });
+    else entries.push(named);
     sizeBytes += key.length + entry.valueBytes;
     return sizeBytes < imageBytes;
   });
@@ -159,12 +164,15 @@ function entriesFrom(
  * is not split.
  */
 function* imagesOfLarge(store: PartitionStore, key: Key): Generator<Buffer> {
-  const { value, expiresAtMs, version, flags } = store.peek(key.buffer, Number.NEGATIVE_INFINITY)!;
+  const head = store.peek(key.buffer, Number.NEGATIVE_INFINITY);
+  if (head === undefined) return;
+  const { value, expiresAtMs, version, flags } = head;
   const type = typeOf(flags);
   const large = Large.of(new Keyspace(store), key, type, spanOf(value));
   // Parts may be restored in any order and more than once, which would corrupt a list.
   const isWhole = type === Type.list;
-  for (const members of isWhole ? [large.whole().buffer] : large.parts(partBytes)) {
+  // All parts are copied at once, or an eviction between two of them would leave half a collection.
+  for (const members of isWhole ? [large.whole().buffer] : [...large.parts(partBytes)]) {
     const part = {
       value: members,
       expiresAtMs,

@@ -50,6 +50,11 @@ export interface ImportOptions {
   /** The current time on the clock that the backup's expiry times refer to. */
   readonly nowMs: number;
   readonly replace: boolean;
+  /**
+   * How far the partition's clock is ahead of that one, which only its owner knows. Entries then keep their exact times, and
+   * always replace. Otherwise TTLs are sent as durations, and idle timeouts restart.
+   */
+  readonly shiftMs?: number;
 }
 
 export interface BatchOptions extends ImportOptions {
@@ -181,15 +186,18 @@ export function isPart({ flags }: BackupEntry): boolean {
 }
 
 /** An entry that is already stale becomes stale again after a millisecond. */
-function expiryOf(atMs: number, { nowMs }: ImportOptions): number {
-  return atMs === 0 ? 0 : fromNow(Math.max(Math.ceil(atMs - nowMs), 1));
+function expiryOf(atMs: number, { nowMs, shiftMs }: ImportOptions): number {
+  if (atMs === 0) return 0;
+  return shiftMs === undefined ? fromNow(Math.max(Math.ceil(atMs - nowMs), 1)) : atMs + shiftMs;
 }
 
 export function writeOf(
   { key, value: stored, expiresAtMs, flags }: BackupEntry,
   options: ImportOptions,
 ): Operation {
-  const { nowMs, replace } = options;
+  const { nowMs, replace, shiftMs } = options;
+  if (shiftMs !== undefined && (flags & Flag.length) !== 0)
+    return operation(Code.putRecord, [key], { recordFlags: flags, expiresAtMs, shiftMs, record: stored });
   if (flags === 0) return setOf(key, stored, expiryOf(expiresAtMs, options), replace ? 0 : SetFlag.ifAbsent);
   const value = stored.subarray(flags & Flag.length);
   const extension = decodeExtension(stored.subarray(0, flags & Flag.length));

@@ -11,7 +11,7 @@ import { keyOf } from "../../storage/span.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 
 /** No client can name this key, because database 0 stores only the empty key with a prefix. */
-const markerKey = Buffer.concat([prefixOf(0), Buffer.from("\xffloading", "latin1")]);
+export const markerKey: Buffer = Buffer.concat([prefixOf(0), Buffer.from("\xffloading", "latin1")]);
 
 export function hasLoadMarker({ data: { store } }: OwnedPartition): boolean {
   const key = keyOf(markerKey);

@@ -1,7 +1,9 @@
 /** The code of `docs/guides/owned-state.md` as printed. `../counters.test.ts` puts its example under load. */
-import { writeFileSync } from "node:fs";
+import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { gzipSync } from "node:zlib";
+import { Redis } from "ioredis";
 import { expect, onTestFinished, type TestContext, test } from "vitest";
 import { ask } from "../../support/command.ts";
 import { freePort } from "../../support/free-port.ts";
@@ -59,6 +61,29 @@ test.for(["NATS", "PostgreSQL"])(
     const third = await start(project, env);
     expect(await add(third, 1)).toEqual(all(4));
     expect(await third.output()).toBe("3\n");
+  },
+);
+
+test.for(["SIGTERM", "SIGKILL"] as const)(
+  "the counters load after the store changes from PostgreSQL to NATS and back, and each cluster ends with %s",
+  async (signal, context) => {
+    const [{ url }, nats] = [await startDatabase(context), await startNatsServer()];
+    onTestFinished(() => nats.stop());
+    const rest = counters.replace(/^(async )?function (add|onRelease)\(.*?^}$/gms, "");
+    const project = projectOf(signal === "SIGTERM" ? counters : rest + recipe("Losing nothing"));
+    for (const [round, store] of [url, nats.url, url, nats.url].entries()) {
+      const env = [`DATABASE_URL=${url}`, `COORDINATION=${store}`];
+      const both = [new RecipeProcess(project, env), new RecipeProcess(project, env)];
+      if (signal === "SIGKILL" && round > 1) {
+        const recover = ["recover", "--accept-loss", "--coordination", store, "--platform", "counters"];
+        const isServing = () => both.some(({ program }) => program.stdout !== "");
+        await expect.poll(async () => isServing() || (await ask(recover)).code === 0).toBe(true);
+      }
+      for (const one of both) await one.output();
+      expect(await add(both[0]!, 1)).toEqual(all(round + 1));
+      for (const { program } of both) program.signal(signal);
+      for (const { program } of both) await program.exited;
+    }
   },
 );
 
@@ -129,7 +154,7 @@ function cacheProject(): string {
   const project = projectOf(`
     import { createCache } from "ringcache";
     import { onOwn, onRelease } from "./hooks.mjs";
-    const cache = await createCache({ coordination: process.env.DATABASE_URL, onOwn, onRelease, whenHookFails: "retry" });
+    const cache = await createCache({ coordination: process.env.DATABASE_URL, onOwn, onRelease });
     await cache.bindToProcess();`);
   writeFileSync(join(project, "hooks.mjs"), recipe("A cache that loads and saves its entries"));
   return project;
@@ -151,25 +176,68 @@ test("a cache with the hooks starts with the entries that it had when its proces
   ]);
 });
 
-test("a server with --hooks starts with the entries that it had when it stopped", async (context) => {
-  const { url } = await startDatabase(context);
-  const launcher = ["env", `DATABASE_URL=${url}`, "sh", "-c", 'cd "$0" && exec "$@"', cacheProject()];
+/** Starts servers with the guide's command, and another module if one is named. */
+async function servers(context: TestContext) {
+  const [database, project] = [await startDatabase(context), cacheProject()];
+  copyFileSync(new URL("hooks-0.9.0.mjs", import.meta.url), join(project, "old.mjs"));
+  const launcher = ["env", `DATABASE_URL=${database.url}`, "sh", "-c", 'cd "$0" && exec "$@"', project];
   const command = recipe("A cache that loads and saves its entries", 1);
-  const [, nats, ...args] = /^npx ringcache start --coordination (\S+) (\S+) (\S+)\n$/.exec(command)!;
-  const serve = (): Promise<NodeProcess> => {
-    const node = new NodeProcess({
-      node: "node-1",
-      nats: nats!.replace('"$DATABASE_URL"', url),
-      args,
-      launcher,
-    });
+  const [, store, flag, printed] = /^npx ringcache start --coordination (\S+) (\S+) (\S+)\n$/.exec(command)!;
+  const nats = store!.replace('"$DATABASE_URL"', database.url);
+  const serve = async (module = printed!): Promise<[NodeProcess, Redis]> => {
+    const args = [flag!, module, "--redis", "127.0.0.1:0"];
+    const node = new NodeProcess({ node: "node-1", nats, args, launcher });
     onTestFinished(async () => void (await node.kill()));
-    return node.serving();
+    const redis = new Redis(`redis://${(await node.logged("serving")).redis}`, { retryStrategy: () => null });
+    onTestFinished(() => redis.disconnect());
+    return [node, redis];
   };
+  return { serve, project };
+}
+
+const gzipped = gzipSync("<h1>Hello</h1>");
+
+test("a server with --hooks starts with the whole entries that it had when it stopped", async (context) => {
+  const { serve } = await servers(context);
+  const [first, before] = await serve();
   const cli = ({ httpPort }: NodeProcess, ...words: string[]) =>
     ask([...words, "--url", `http://127.0.0.1:${httpPort}`]);
-  const first = await serve();
   expect((await cli(first, "set", "user:1", "Alice")).code).toBe(0);
+  await first.http.request("POST", "/set", { key: "tagged", value: "1", tags: ["users"] });
+  await before.set("page", gzipped);
+  await before.set("code", "1234", "EX", 3);
+  await before.set("session", "1", "EX", 600);
+  await before.hset("cart", { apples: 2 });
+  await before.pipeline().select(3).set("page", "of database 3").select(0).exec();
+  const expiries = [await before.pexpiretime("code"), await before.pexpiretime("session")];
   await first.terminate();
-  expect((await cli(await serve(), "get", "user:1")).stdout).toContain("Alice");
+  await expect.poll(() => Date.now()).toBeGreaterThan(expiries[0]!);
+
+  const [second, after] = await serve();
+  expect((await cli(second, "get", "user:1")).stdout).toContain("Alice");
+  expect(await after.getBuffer("page")).toEqual(gzipped);
+  expect(await after.get("code")).toBe(null);
+  expect([await after.pexpiretime("session"), await after.pexpiretime("page")]).toEqual([expiries[1], -1]);
+  expect(await after.hgetall("cart")).toEqual({ apples: "2" });
+  expect(await after.get("tagged")).toBe("1");
+  await second.http.request("POST", "/invalidate", { tag: "users" });
+  expect(await after.get("tagged")).toBe(null);
+  await after.select(3);
+  expect(await after.get("page")).toBe("of database 3");
+});
+
+test("the module of 0.9.0 saves all values but a gzipped one, and the changelog's step moves them to today's", async (context) => {
+  const { serve, project } = await servers(context);
+  const [first, redis] = await serve("./old.mjs");
+  await redis.mset("{user}:1", "Alice", "{user}:page", gzipped);
+  await first.terminate();
+  expect(first.events("hook-failed")).toEqual([]);
+  expect(first.events("hook-skipped")).toMatchObject([{ entries: 1 }]);
+  const step = 'export { onOwn } from "./old.mjs"; export { onRelease } from "./hooks.mjs";';
+  writeFileSync(join(project, "step.mjs"), step);
+  for (const module of ["./old.mjs", "./step.mjs", "./hooks.mjs"]) {
+    const [node, redis] = await serve(module);
+    expect(await redis.mget("{user}:1", "{user}:page")).toEqual(["Alice", null]);
+    await node.terminate();
+  }
 });

@@ -1,9 +1,10 @@
 /** Files written by each release that has persistence. `tests/releases/fixtures.upgrade.ts` explains how to record them. */
-import { cpSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { cpSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { thisRelease } from "../../../src/config/release.ts";
+import { NodeProcess } from "../../support/processes/node-process.ts";
 import { releases } from "../releases.ts";
 import { checkout, connect, ringcache, startDev } from "./dev-cluster.ts";
 import { expectBacked } from "./stored-backed.ts";
@@ -32,6 +33,25 @@ describe.each(releases.filter(({ level }) => level >= 2))("files of $version", (
   test("a backup restores all entries", async () => {
     const dev = await startDev(checkout, ["--partitions", "5"]);
     await ringcache(checkout, ["restore", join(files, "backup"), "--url", dev.url]);
+    await expectEntries(dev);
+  });
+
+  test("a hook loads all entries of a backup, and saves one that restores them", async () => {
+    const [hooks, saved] = [join(files, "hooks.mjs"), join(files, "saved")];
+    writeFileSync(
+      hooks,
+      `import { createReadStream } from "node:fs";
+      import { writeFile } from "node:fs/promises";
+      export const onOwn = (_, { cache }) => cache.setMany({ backup: createReadStream(new URL("backup", import.meta.url)) });
+      export const onRelease = (_, { cache }) => writeFile(new URL("saved", import.meta.url), cache.entries({ backup: 0 }));`,
+    );
+    const args = ["--hooks", hooks, "--partitions", "1"];
+    const program = new NodeProcess({ node: "a", nats: temporaryFolder(), args });
+    onTestFinished(async () => void (await program.kill()));
+    await (await program.serving()).http.get("loaded");
+    await program.terminate();
+    const dev = await startDev(checkout);
+    await ringcache(checkout, ["restore", saved, "--url", dev.url]);
     await expectEntries(dev);
   });
 

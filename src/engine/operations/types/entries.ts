@@ -1,5 +1,6 @@
 /** Operations on entries with their full metadata, used by the library and by imports. */
 import {
+  decodeExtension,
   type Extension,
   Flag,
   givenFlags,
@@ -29,7 +30,7 @@ import {
   operation,
 } from "../../keyspace/operation.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
-import type { Result } from "../../keyspace/result.ts";
+import { ok, type Result } from "../../keyspace/result.ts";
 import { withKeyExpiry } from "../../keyspace/timed-hash.ts";
 import { storeCollection } from "./collections.ts";
 import { Large } from "./large.ts";
@@ -152,7 +153,8 @@ function tagsAtOf(expected: Bytes | undefined): number {
   return expected === undefined ? At.put.expected : At.put.tags;
 }
 
-export function isExemptPut({ code, flags }: Operation): boolean {
+export function isExemptPut({ code, flags, numbers }: Operation): boolean {
+  if (code === Code.putRecord) return optionsOfFlags(numbers[At.putRecord.recordFlags]!).isExempt === true;
   if (code === Code.putUnsaved || code === Code.addUnsaved) return true;
   return (code === Code.put || code === Code.putInTurn) && (flags & PutFlag.exempt) !== 0;
 }
@@ -304,6 +306,23 @@ function store(
     idleEndsAtMs === 0 ? 0 : idleEndsAtMs + staleMs,
   );
 }
+
+/** Unlike {@link put}, which starts them anew, it keeps the entry's age and its idle deadline. */
+export const putRecord: Execute = (space, { keys, values, numbers }) => {
+  const shifted = (atMs: number): number => atMs && atMs + numbers[At.putRecord.shiftMs]!;
+  const flags = numbers[At.putRecord.recordFlags]!;
+  const record = values[At.putRecord.record]!.buffer;
+  const saved = decodeExtension(record.subarray(0, flags & Flag.length));
+  const extension = {
+    ...saved,
+    storedAtMs: shifted(saved.storedAtMs),
+    endsAtMs: shifted(saved.endsAtMs),
+    writtenAt: space.version,
+  };
+  const bytes = flaggedBytes(flags, extension, record.subarray(flags & Flag.length));
+  space.setFlagged(keys[0]!, bytes, shifted(numbers[At.putRecord.expiresAtMs]!));
+  return ok;
+};
 
 /** Ends its atomic batch unless the entry still has that version. */
 export function guardOf(key: Uint8Array, { since, lsn }: Version): Operation {
