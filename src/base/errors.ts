@@ -227,11 +227,11 @@ export const errorTable = {
   },
   HANDLER_FAILED: {
     status: 500,
-    meaning: "The remote handler threw an error. `cause` has its name, message and code.",
+    meaning: "The handler threw an error. `cause` has its name, message, code and stack.",
   },
   CALL_REENTRANT: {
     status: 500,
-    meaning: "One of `handlers` called `handlers` on its own key, which would never be free.",
+    meaning: "One of `handlers` called `handlers` on its own key without `detached`.",
   },
   HOOK_FAILED: {
     status: 500,

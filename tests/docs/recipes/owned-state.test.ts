@@ -139,6 +139,49 @@ test.for(["NATS", "PostgreSQL"])(
   },
 );
 
+test("each key's timer fires once, on the owner that has taken it over", async (context) => {
+  const env = [`DATABASE_URL=${(await startDatabase(context)).url}`];
+  const timers = `
+    let clockMs = 0;
+    const fired = [];
+    const Date = { now: () => globalThis.Date.now() + clockMs };
+    function schedule(time, context) {
+      owned.get(context.partition).set(context.key, time);
+      callAt(time, "fire", context);
+    }
+    function fire(_, { key, partition }) {
+      fired.push(key);
+      owned.get(partition).delete(key);
+    }
+    async function ownAndSchedule(partitions, context) {
+      await onOwn(partitions, context);
+      for (const partition of partitions) {
+        for (const [key, time] of owned.get(partition))
+          if (key !== "visits") callAt(time, "fire", { key, ring: context.ring, signal: context.signalFor(partition) });
+      }
+    }`;
+  const program = counters.replace(
+    "onOwn, onRelease, handlers: { add }",
+    "onOwn: ownAndSchedule, onRelease, handlers: { add, schedule, fire }",
+  );
+  const project = projectOf(
+    `${recipe("A timer per key") + timers}\nclockMs = Number(process.env.CLOCK_MS ?? 0);\n${program}`,
+  );
+  const schedule = (one: RecipeProcess, time: string) =>
+    one.evaluate(`Promise.all(${keys}.map((key) => ring.callOwner(key, "schedule", ${time})))`);
+  const first = await start(project, env);
+  await schedule(first, "0");
+  await expect.poll(() => first.evaluate("fired.length")).toBe(50);
+  // Beyond the limit of setTimeout, and overdue for the second process.
+  const monthMs = 30 * 86_400_000;
+  await schedule(first, `Date.now() + ${monthMs}`);
+  const second = await start(project, [...env, `CLOCK_MS=${monthMs}`]);
+  expect(await first.evaluate("fired.length")).toBe(50);
+  await stop(first);
+  await expect.poll(() => second.evaluate("fired.toSorted()")).toEqual(JSON.parse(keys).toSorted());
+  await stop(second);
+});
+
 test("the counters that write through survive kill -9", async (context) => {
   const env = [`DATABASE_URL=${(await startDatabase(context)).url}`];
   const rest = counters.replace(/^(async )?function (add|onRelease)\(.*?^}$/gms, "");

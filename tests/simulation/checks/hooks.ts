@@ -32,8 +32,12 @@ export class Hooks {
     this.#violation = violation;
   }
 
-  /** Hooks for the node's process. */
-  of({ id, process }: ClusterNode): { onOwn: PartitionsHook; onRelease: PartitionsHook } {
+  /** Hooks for the node's process. `state-hooks.ts` checks those that are retried. */
+  of({ id, process }: ClusterNode): {
+    onOwn: PartitionsHook;
+    onRelease: PartitionsHook;
+    whenHookFails: "continue";
+  } {
     const states = new Map<number, State>();
     this.#states.set(process, states);
     const hook =
@@ -57,6 +61,7 @@ export class Hooks {
         if (this.#random.chance(throwChance)) throw new Error("a hook may throw");
       };
     return {
+      whenHookFails: "continue",
       onOwn: hook("onOwn", undefined, "owning", "owned"),
       onRelease: hook("onRelease", "owned", "releasing", undefined),
     };
