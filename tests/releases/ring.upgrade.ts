@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
 import type { RingStats } from "../../src/ring/index.ts";
+import { driver, RecipeProcess } from "../docs/recipes/recipe-process.ts";
 import { ringcache } from "../support/processes/deployment.ts";
 import { projectWith } from "../support/processes/development-project.ts";
 import { checkHooks, LibraryProcess } from "../support/processes/library-process.ts";
@@ -42,6 +43,39 @@ async function expectCalls(caller: LibraryProcess, from: string): Promise<void> 
   );
   expect(await broadcast("fail")).toMatchObject(nodes.map((node) => ({ node, ok: false })));
 }
+
+test("handlers exchange JSON with the last release, and clones with this one", async () => {
+  const store = await nats.start();
+  onTestFinished(() => store.stop());
+  const program = `
+    import { joinRing } from "ringcache/ring";
+    const handlers = { echo: (payload) => [typeof payload.when, new Date(0)], forward: (key, { ring }) => ring.callOwner(key, "echo", {}) };
+    const ring = await joinRing({ coordination: "${store.url}", node: process.env.NODE_ID, handlers });
+    await ring.bindToProcess();
+    const keyOn = (node) => ${JSON.stringify(keys)}.find((key) => ring.nodeFor(key) === node);
+    const typesOn = (node) => ring.callOwner(keyOn(node), "echo", { when: new Date(0), method() {} }).then(([type, when]) => [type, typeof when]);
+    ${driver}`;
+  const start = async (node: string, build: string): Promise<RecipeProcess> => {
+    const project = projectWith(join(root, "node_modules"), { "app.mjs": program });
+    installBuild(project, build);
+    const started = new RecipeProcess(project, [`NODE_ID=${node}`]);
+    await started.output();
+    return started;
+  };
+  const old = await start("old", folderOf(lastRelease.commit));
+  await start("a", root);
+  const current = await start("b", root);
+  expect(await old.evaluate('typesOn("b")')).toEqual(["string", "string"]);
+  expect(await current.evaluate('Promise.all(["old", "a", "b"].map(typesOn))')).toEqual([
+    ["string", "string"],
+    ["object", "object"],
+    ["object", "object"],
+  ]);
+  expect(await current.evaluate('ring.callOwner(keyOn("a"), "forward", keyOn("old"))')).toEqual([
+    "undefined",
+    new Date(0).toJSON(),
+  ]);
+});
 
 test("a ring's hooks keep their order, and its calls their results, through an upgrade from the last release", async () => {
   const released = folderOf(lastRelease.commit);

@@ -4,7 +4,8 @@
  * nothing, so its failover takes no longer.
  */
 import { type Runtime, sleep } from "../../base/runtime.ts";
-import { livingMembers, type PartitionMap } from "../partition-map/partition-map.ts";
+import { hasLevel10 } from "../../config/release.ts";
+import { aboutOf, livingMembers, type PartitionMap } from "../partition-map/partition-map.ts";
 import type { Handler } from "../rpc/handlers.ts";
 
 const method = "ring.postpone-takeover";
@@ -45,7 +46,7 @@ export class LateSaves {
     const isSaving = (): boolean => ring.state !== "closed" && runtime.monotonicMs() < untilMs;
     const postpone = async (): Promise<void> => {
       for (; isSaving(); await sleep(runtime, repeatMs))
-        for (const { id } of livingMembers(ring.map))
+        for (const { id } of livingMembers(ring.map).filter((member) => hasLevel10(aboutOf(member).level)))
           ring.call(id, method, undefined, postponeMs).catch(() => {});
     };
     void postpone();

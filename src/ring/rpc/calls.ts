@@ -1,11 +1,10 @@
 /** RPC between nodes: to a node by id, to a key's owner, or to all members. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { hasLevel10 } from "../../config/release.ts";
 import type { DirectRequest } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
-import { featureLevelOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { type Timeout, timeoutMsOf } from "./call-options.ts";
 import { Dispatcher, type DispatcherOptions } from "./dispatcher.ts";
 import { currentExecution, type Registered, runHandler } from "./handlers.ts";
@@ -123,8 +122,8 @@ export class Calls {
     const call = decodeCall(frame, keyEndOf(frame));
     const { method, partition } = call;
     const isSerial = this.dispatcher.isSerial(method);
-    const clones = isSerial && hasLevel10(featureLevelOf(this.#ring.map));
-    const reply = new EncodedReply(request, clones ? "clone" : "json");
+    const attempt = attemptOf(frame);
+    const reply = new EncodedReply(request, isSerial && attempt.readsClones ? "clone" : "json");
     // `handle()` gets JSON from other nodes, whichever call reaches it.
     const plain = isSerial ? frame : withoutClone(frame, reply);
     if (plain === undefined) return;
@@ -133,7 +132,7 @@ export class Calls {
       partition,
       payload: (plain === frame ? call : decodeCall(plain, keyEndOf(plain))).payload,
       key: keyTextOf(frame),
-      attempt: attemptOf(frame),
+      attempt,
       from: request.from.id,
       parent: undefined,
       sizeBytes: frame.length,

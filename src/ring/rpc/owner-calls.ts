@@ -9,7 +9,7 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import { hasLevel10 } from "../../config/release.ts";
 import type { CallHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { featureLevelOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { type CallOptions, type Timeout, timeoutMsOf } from "./call-options.ts";
 import { type Dispatcher, waitingBytesMax, waitingCallsMax } from "./dispatcher.ts";
 import { currentExecution, type Execution } from "./handlers.ts";
@@ -185,7 +185,7 @@ export class OwnerCalls {
     else {
       const waitMs = Math.ceil(leftMs - Math.min(replyMsMax, leftMs / 10));
       const depth = call.parent === undefined ? 0 : Math.min(call.parent.depth + 1, depthMax);
-      const attempt = { since, waitMs, depth };
+      const attempt = { since, waitMs, depth, readsClones: true };
       const sent = new SentCall(call, route, id, () => this.#hold(route, call));
       route.since = since;
       if (id === nodeId) this.#sendLocally(call, sent, attempt, leftMs);
@@ -200,11 +200,14 @@ export class OwnerCalls {
     attempt: Attempt,
     leftMs: number,
   ): void {
-    const { map, peers } = this.#options.ring;
-    const isCurrent = hasLevel10(featureLevelOf(map));
+    const { peers } = this.#options.ring;
+    const isCurrent = hasLevel10(aboutOf(owner).level);
     const frame = isCurrent ? call.frame : withoutClone(call.frame, sent);
     if (frame === undefined) return;
-    setAttempt(frame, isCurrent ? attempt : { ...attempt, depth: Math.min(attempt.depth, 1) });
+    setAttempt(
+      frame,
+      isCurrent ? attempt : { ...attempt, depth: Math.min(attempt.depth, 1), readsClones: false },
+    );
     peers.call(owner, PeerKind.keyedCall, frame, leftMs, sent);
   }
 

@@ -1,5 +1,5 @@
 /**
- * Encodes the calls between the members of a ring, and their replies. A payload is raw bytes, JSON or, from feature level 10, a
+ * Encodes the calls between the members of a ring, and their replies. A payload is raw bytes, JSON or, between nodes of level 10, a
  * structured clone. A call to a key's owner includes the partition, so that a former owner refuses it and the caller retries with
  * the new one.
  */
@@ -135,7 +135,8 @@ export function withoutClone(
   }
 }
 
-export const depthMax = 255;
+export const depthMax = 127;
+const readsClonesBit = 128;
 
 /** What one attempt of a keyed call tells the owner. */
 export interface Attempt {
@@ -145,10 +146,12 @@ export interface Attempt {
   readonly waitMs: number;
   /** How many running handlers have led to the call, up to {@link depthMax}. A nested call has at least 1. */
   readonly depth: number;
+  /** Whether the result may be a clone. */
+  readonly readsClones: boolean;
 }
 
 /**
- * Format: u8 depth, f64 since, f64 wait, u32 key length, key, and a call as in {@link encodeCall}. The first three are
+ * Format: u8 depth and the bit of `readsClones`, f64 since, f64 wait, u32 key length, key, and a call as in {@link encodeCall}. The first three are
  * written by {@link setAttempt}.
  */
 export function encodeKeyedCall(
@@ -163,14 +166,20 @@ export function encodeKeyedCall(
   return frame;
 }
 
-export function setAttempt(frame: Buffer, { depth, since, waitMs }: Attempt): void {
-  frame.writeUInt8(depth, 0);
+export function setAttempt(frame: Buffer, { depth, readsClones, since, waitMs }: Attempt): void {
+  frame.writeUInt8(readsClones ? depth | readsClonesBit : depth, 0);
   frame.writeDoubleBE(since, 1);
   frame.writeDoubleBE(waitMs, 9);
 }
 
 export function attemptOf(frame: Buffer): Attempt {
-  return { depth: frame.readUInt8(0), since: frame.readDoubleBE(1), waitMs: frame.readDoubleBE(9) };
+  const first = frame.readUInt8(0);
+  return {
+    depth: first & depthMax,
+    readsClones: first >= readsClonesBit,
+    since: frame.readDoubleBE(1),
+    waitMs: frame.readDoubleBE(9),
+  };
 }
 
 /** Where a keyed call's key ends, and the call begins. */
