@@ -40,7 +40,15 @@ export function machineName(): string {
 export function processId(): string {
   // The fields follow the command name, which may contain spaces. See proc_pid_stat(5).
   const startTime = textOf("/proc/self/stat").split(") ").at(-1)!.split(" ")[19];
-  const parts = [machineName(), process.pid, textOf("/proc/sys/kernel/random/boot_id"), startTime];
+  return digestOf([machineName(), process.pid, textOf("/proc/sys/kernel/random/boot_id"), startTime]);
+}
+
+/** Tells apart machines or containers that use the same address, such as a loopback address. It survives a reboot. */
+export function systemId(): string {
+  return digestOf([machineName()]);
+}
+
+function digestOf(parts: readonly unknown[]): string {
   return createHash("sha256").update(parts.join()).digest("base64url").slice(0, 12);
 }
 

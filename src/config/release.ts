@@ -53,6 +53,8 @@ export interface About {
   readonly lingersMs?: number;
   /** The machine that the node runs on; if absent, the advertised host identifies it. */
   readonly machine?: string;
+  /** A digest of the host name. Nodes that also advertise the same host share a network stack. */
+  readonly system?: string;
   /** Equal for nodes that end with the same process. If absent, the node is alone. */
   readonly process?: string;
   /** The node ends with a worker thread of its application. */

@@ -5,7 +5,7 @@
 
 import { networkInterfaces } from "node:os";
 import { isMainThread } from "node:worker_threads";
-import { processId } from "../base/machine.ts";
+import { processId, systemId } from "../base/machine.ts";
 import { type Reword, rewordError, rewordFor } from "../base/option-names.ts";
 import { type Runtime, systemRuntime } from "../base/runtime.ts";
 import type { NodeConfig, PeerTls } from "../config/config.ts";
@@ -118,7 +118,7 @@ export async function openMembership(
     const config = { ...asked, ...found, node };
     return {
       config,
-      about: { ...thisRelease, process: processId(), ...(isWorker && { isWorker }) },
+      about: { ...thisRelease, process: processId(), system: systemId(), ...(isWorker && { isWorker }) },
       coordination,
       runtime,
       transport,

@@ -317,7 +317,7 @@ export class Ring extends RingEmitter {
     });
     const warnOfMissing = (): void => {
       // A cache gives vanished members up by itself. The warning's remedy needs a running member.
-      if (this.#localData.isAttached || !this.isMember) return;
+      if (this.#localData.isAttached || !this.isMember || !succession.missing.needOperator) return;
       services.off("missed", warnOfMissing);
       warnUnlessLogged(this.#options.log, succession.missing.warning, "RINGCACHE_CLUSTER");
     };

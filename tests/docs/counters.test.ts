@@ -262,7 +262,7 @@ describe.each(["NATS", "PostgreSQL"])("counters that coordinate through %s", (st
     expect(await victim.counts()).toEqual(countsOf((key) => (isVictims(key) ? 3 : 4)));
   });
 
-  test("after all processes are killed, new ones serve if they have the same names, and otherwise after recover", async (context) => {
+  test("after all processes are killed, new ones on the same machine serve, with or without the same names", async (context) => {
     needsPrograms(context, "postgres");
     const deployment = await Deployment.create(store, "WRITE_THROUGH=1");
     await deployment.start("app");
@@ -272,12 +272,7 @@ describe.each(["NATS", "PostgreSQL"])("counters that coordinate through %s", (st
     expect(await deployment.counts("POST")).toEqual(countsOf(() => 2));
 
     await deployment.kill();
-    const unnamed = deployment.spawn();
-    await unnamed.until(() => /recover --accept-loss/.exec(unnamed.stderr)?.[0], "it warns", 120_000);
-    expect(unnamed.stdout).toBe("");
-    const cluster = ["--platform", "counters", "--coordination", deployment.coordination];
-    const recover = new Program(["recover", "--accept-loss", ...cluster]);
-    expect(await recover.exited, recover.stderr).toEqual({ code: 0, signal: null });
-    expect(await unnamed.counts()).toEqual(countsOf(() => 2));
+    await deployment.start();
+    expect(await deployment.counts()).toEqual(countsOf(() => 2));
   });
 });

@@ -59,7 +59,7 @@ async function join(id: string, incarnation = `${id}1`): Promise<Node> {
     http: "",
     zone: "",
     ...state,
-    about: thisRelease,
+    about: { ...thisRelease, kind: "ring" },
   };
   const mapStore = new MapStore({ bucket: ring, partitions, runtime, log: silentLog, writer: incarnation });
   const membership = loneMembership({ bucket: members, runtime, heartbeatMs, leaseMs, self });
@@ -70,7 +70,7 @@ async function join(id: string, incarnation = `${id}1`): Promise<Node> {
     role: "member",
     candidacy: { isOutsider: false },
     crashDetector: { closedForMs: () => undefined },
-    missing: () => undefined,
+    missing: () => new Map(),
     stored() {},
   });
   membership.on("members", () => coordinator.membersChanged());

@@ -20,8 +20,8 @@ export interface GracePeriodsOptions {
   readonly leaseMs: number;
   /** How long the planner waits for a stopped node with a disk, or for a silent holder, before replacing it. */
   readonly recoveryWaitMs: number;
-  /** The dead holders that the latest probes found missing, by incarnation. Undefined in a ring without data. */
-  missing(): ReadonlyMap<string, Absence> | undefined;
+  /** The dead holders that the latest probes found missing, by incarnation. */
+  missing(): ReadonlyMap<string, Absence>;
 }
 
 type Reports = ReadonlyMap<string, DiskReport>;
@@ -88,7 +88,6 @@ export class GracePeriods {
     const { backups, log, recoveryWaitMs } = this.#options;
     const verdicts = { lost: new Set<string>(), paused: new Set<string>() };
     const missing = this.#options.missing();
-    if (missing === undefined) return verdicts;
     const living = new Set(survivors.keys());
     const unheld = map.assignments.filter((assignment) => !isHeldBy(assignment, living));
     for (const member of dead.values()) {

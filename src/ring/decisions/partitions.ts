@@ -7,7 +7,7 @@ import { isOnStandby } from "../partition-map/standby.ts";
 
 /** How long a member must be missing before it is given up, although nothing proves that it has stopped. */
 export const vanishedMs = 120_000;
-/** Replaces {@link vanishedMs} for a member whose connections were closed, as they are when a process ends. */
+/** Replaces {@link vanishedMs} for a member that has exited, or whose connections were closed as if it had. */
 const vanishedAfterCloseMs = 10_000;
 /** Replaces it for a member that seems to have stopped after a shutdown signal, as when its application exits without `close()`. */
 const vanishedAfterSignalMs = 2_000;
@@ -16,20 +16,29 @@ const vanishedAfterSignalMs = 2_000;
  * What a probe suggests about a member whose lease has expired.
  *
  * - `running`: it answers, or appears to be paused.
+ * - `exited`: it ran on this machine, where it no longer has its port, and the store reports it absent.
  * - `closed`: its machine closed its links, and the store reports it absent.
  * - `refused`: its port refuses connections, and the store reports it absent.
  * - `listening`: the store reports it absent, but its port accepts connections: a long pause, or a proxy.
  * - `unreachable`: its machine may be gone, suspended or cut off.
  */
-export type ProbeFinding = "running" | "closed" | "refused" | "listening" | "unreachable";
+export type ProbeFinding = "running" | "exited" | "closed" | "refused" | "listening" | "unreachable";
 
 /** The state of this node's links to a member. Undefined if the member was never seen alive and doesn't refuse them. */
 export type Links = "closed" | "refused" | "silent" | undefined;
 
-export function classifyProbe(presence: Presence, address: IdentifyResult, links: Links): ProbeFinding {
+/** `isLocal`: the member's address is on this machine, so the kernel answers for it. */
+export function classifyProbe(
+  presence: Presence,
+  address: IdentifyResult,
+  links: Links,
+  isLocal: boolean,
+): ProbeFinding {
   if (presence === "present" || address === "alive") return "running";
+  const isRefused = address === "refused" && (presence === "absent" || links === "refused");
+  if (isRefused && isLocal) return "exited";
   if (presence === "absent" && links === "closed") return "closed";
-  if (address === "refused" && (presence === "absent" || links === "refused")) return "refused";
+  if (isRefused) return "refused";
   // The store keeps the connection of a paused process, but also that of a machine that has lost power.
   if (address !== "unresponsive") return "unreachable";
   return presence === "absent" && links === undefined ? "listening" : "running";
@@ -42,7 +51,7 @@ export interface Absence {
 }
 
 export function seemsStopped(absence: Absence | undefined): boolean {
-  return absence?.sign === "closed" || absence?.sign === "refused";
+  return absence?.sign === "exited" || absence?.sign === "closed" || absence?.sign === "refused";
 }
 
 export interface HolderFacts {
@@ -65,6 +74,8 @@ export interface HolderFacts {
 export function decideHolder(facts: HolderFacts): "lost" | "paused" | "unknown" {
   const { absence, hasWaited, isRejoining, member } = facts;
   const hasVanished = (absence?.missingMs ?? 0) >= vanishedAfterMs(member, absence);
+  // A ring has no data to wait for, but it never risks a second owner.
+  if (aboutOf(member).kind === "ring") return hasVanished && absence?.sign === "exited" ? "lost" : "unknown";
   const isOverdue = hasDisk(member) ? facts.isHandedBack && hasWaited : hasVanished && facts.mayGiveUp;
   if (isOverdue && !isRejoining) return "lost";
   const mayRun = isRejoining || (member.dead === "silent" && !seemsStopped(absence));
@@ -73,7 +84,7 @@ export function decideHolder(facts: HolderFacts): "lost" | "paused" | "unknown" 
 
 function vanishedAfterMs(member: Member, absence: Absence | undefined): number {
   if (isOnStandby(member) && seemsStopped(absence)) return vanishedAfterSignalMs;
-  return absence?.sign === "closed" ? vanishedAfterCloseMs : vanishedMs;
+  return absence?.sign === "exited" || absence?.sign === "closed" ? vanishedAfterCloseMs : vanishedMs;
 }
 
 /** The incarnations that {@link decideHolder} has classified as lost or paused. */

@@ -2,8 +2,9 @@
 import { counted } from "../../base/counted.ts";
 import { type Absence, allowsRestart, classifyProbe, type ProbeFinding } from "../decisions/partitions.ts";
 import { presenceNameOf } from "../health/crash-detector.ts";
+import { isSameProcess } from "../membership/incarnation.ts";
 import { hasDisk } from "../partition-map/disks.ts";
-import { livingMembers, type Member } from "../partition-map/partition-map.ts";
+import { aboutOf, livingMembers, type Member } from "../partition-map/partition-map.ts";
 import { isWhollyUnavailable, unavailableIn } from "../partition-map/unavailable.ts";
 import type { Context } from "./context.ts";
 
@@ -19,6 +20,14 @@ export class MissingMembers {
 
   constructor(context: Context) {
     this.#context = context;
+  }
+
+  /** Whether a ring without a cache will keep waiting. The first probes of a member that has exited may be inconclusive. */
+  get needOperator(): boolean {
+    const { leaseMs } = this.#context.config;
+    return [...this.current.values()].some(
+      ({ missingMs, sign }) => sign !== "exited" && missingMs >= leaseMs,
+    );
   }
 
   /** Says which partitions wait for dead members, and how to end the wait; empty if none does. */
@@ -71,11 +80,17 @@ export class MissingMembers {
   }
 
   async #probeMember(member: Member): Promise<ProbeFinding> {
-    const { config, coordination, crashDetector, peers } = this.#context;
+    const { config, coordination, crashDetector, membership, peers } = this.#context;
     const [presence, address] = await Promise.all([
       coordination.seek(presenceNameOf(config.platform, member), probeTimeoutMs),
       peers.identify(member, probeTimeoutMs),
     ]);
-    return classifyProbe(presence, address, crashDetector.linksOf(member));
+    const { self } = membership;
+    const isLocal = member.host === self.host && (aboutOf(member).system ?? "") === aboutOf(self).system;
+    // A restarted process may listen on the same port. Another incarnation of the same process proves nothing.
+    const hasItsPort = ({ host, incarnation, port }: Member): boolean =>
+      host === member.host && port === member.port && !isSameProcess(incarnation, member.incarnation);
+    const isTaken = isLocal && address === "replaced" && membership.living().some(hasItsPort);
+    return classifyProbe(presence, isTaken ? "refused" : address, crashDetector.linksOf(member), isLocal);
   }
 }

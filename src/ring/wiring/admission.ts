@@ -61,7 +61,7 @@ export function createAdmissionServices(
     candidacy: succession.candidacy,
     crashDetector,
     stored: store.writer("coordinator"),
-    missing: () => (localData.isAttached ? succession.missing.current : undefined),
+    missing: () => succession.missing.current,
   });
   const failedDisk = new FailedDisk({ mapStore, membership, coordinator });
   return { offer, newcomers, succession, coordinator, failedDisk };

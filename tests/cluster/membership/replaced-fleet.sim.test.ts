@@ -1,5 +1,6 @@
 /** Members vanish together with their addresses, and new ones start elsewhere. */
 import { expect, test } from "vitest";
+import { thisRelease } from "../../../src/config/release.ts";
 import { isAtRest } from "../../../src/ring/partition-map/partition-map.ts";
 import { Ring } from "../../../src/ring/ring.ts";
 import { type App, type AppOptions, Fleet } from "../../simulation/fleet.ts";
@@ -192,4 +193,37 @@ test("a ring without a cache keeps waiting", async () => {
   await fleet.wait(150_000);
   expect(ring.ownedPartitions()).toEqual([]);
   expect(isAtRest(ring.map)).toBe(false);
+});
+
+/** Two members of a ring on one machine stop running, and a new one starts at their host. */
+async function restartRing(end: (app: App) => void, { system = "same", peerPort = 7_100 } = {}) {
+  const fleet = new Fleet();
+  const start = async (id: string, system: string, peerPort: number) => {
+    const { app, options } = fleet.prepare(id, { host: "machine", peerPort });
+    const ring = await fleet.sim.settle(Ring.join({ ...options, about: { ...thisRelease, system } }), 30_000);
+    return { app, ring };
+  };
+  const old = [await start("o1", "same", 7_001), await start("o2", "same", 7_002)];
+  await fleet.wait(5_000);
+  for (const { app } of old) end(app);
+  const { ring } = await start("n1", system, peerPort);
+  return { fleet, ring };
+}
+
+test.each([7_100, 7_001])(
+  "a ring that crashed on this machine is served within 30 s from port %i",
+  async (peerPort) => {
+    const { fleet, ring } = await restartRing(({ process }) => process.crash(), { peerPort });
+    await fleet.until(() => ring.ownedPartitions().length === 8, 25_000);
+  },
+);
+
+test.each<[string, (app: App) => void, string]>([
+  ["are paused", ({ process }) => process.pause(), "same"],
+  ["are cut off from the store", ({ coordination }) => coordination.cutOff(), "same"],
+  ["had the same address on another machine", ({ process }) => process.crash(), "other"],
+])("a ring doesn't give up members that %s", async (_, end, system) => {
+  const { fleet, ring } = await restartRing(end, { system });
+  await fleet.wait(100_000);
+  expect(ring.ownedPartitions()).toEqual([]);
 });
