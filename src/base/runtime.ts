@@ -44,6 +44,8 @@ export interface Runtime {
    * its own.
    */
   loopDelayMs?(): number;
+  /** The total time for which the event loop has not been idle. Absent like {@link loopDelayMs}. */
+  loopBusyMs?(): number;
   /** See {@link keepAlive}. Absent in a simulation, which has no process of its own. */
   keepAlive?(): () => void;
 }
@@ -116,6 +118,7 @@ export const systemRuntime: Runtime = {
   randomBytes: (size) => randomBytes(size),
   random: () => Math.random(),
   loopDelayMs: () => loopDelay.worstMs(performance.now()),
+  loopBusyMs: () => performance.eventLoopUtilization?.().active ?? 0,
   keepAlive,
 };
 

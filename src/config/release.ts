@@ -67,6 +67,8 @@ export interface About {
   readonly memory?: number;
   /** Partitions that it has recently refused for lack of memory; absent if none. */
   readonly refused?: readonly number[];
+  /** Present while the member's `onOwn` has only failed: the partition that it wants to try, if any. */
+  readonly loadsOnly?: readonly number[];
   /** Present if the member has `--members-lost wait`. */
   readonly membersLost?: "wait";
   /** The member executes Lua scripts on its partitions. */

@@ -14,6 +14,7 @@ import {
   livingMembers,
   type PartitionMap,
 } from "./partition-map/partition-map.ts";
+import { failsToLoad } from "./placement/failing-members.ts";
 
 /** The part of the ring that {@link Readiness} uses. */
 export interface ReadyRing {
@@ -60,6 +61,7 @@ export class Readiness {
     const { incarnation, isClient, loading } = this.#ring;
     if (isClient || this.#readyAs === incarnation) return undefined;
     if (loading > 0) return `This node is waiting for onOwn to load ${counted(loading, "partition")}.`;
+    if (this.#failsToLoad) return "This node is waiting for its onOwn to succeed.";
     const problem = this.#ended.has("ready")
       ? `${counted(this.#unready, "partition has", "partitions have")} a single copy: stopping another node could lose entries`
       : `${counted(this.#unready, "partition is", "partitions are")} still moving or under-replicated`;
@@ -76,7 +78,9 @@ export class Readiness {
     if (this.#readyAs === incarnation || !includes(map, peers.self)) return;
     if (this.#waitingAs !== incarnation) this.#begin();
     if (ended !== undefined) this.#ended.add(ended);
-    if (this.#ring.loading > 0) return;
+    // The waits begin again when `onOwn` has recovered, or the node would be ready before it has its share.
+    if (this.#failsToLoad) this.#waitingAs = "";
+    if (this.#ring.loading > 0 || this.#failsToLoad) return;
     const partitions = incompletePartitions(map).length;
     const unready = this.#unready;
     if (partitions + unready === 0) {
@@ -97,6 +101,12 @@ export class Readiness {
     this.close();
     this.#readyAs = incarnation;
     this.#resolveFirst();
+  }
+
+  /** Taken from the map, because the map that ends this state also plans the node's share. */
+  get #failsToLoad(): boolean {
+    const { map, nodeId } = this.#ring;
+    return map.members.some((member) => member.id === nodeId && failsToLoad(member));
   }
 
   get #unready(): number {

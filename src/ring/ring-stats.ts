@@ -14,6 +14,7 @@ import {
   type PartitionMap,
   partitionsByOwner,
 } from "./partition-map/partition-map.ts";
+import { failsToLoad } from "./placement/failing-members.ts";
 import type { RingStats } from "./ring-options.ts";
 import type { SlowHandlers } from "./rpc/slow-handlers.ts";
 import type { RingServices } from "./services.ts";
@@ -102,6 +103,9 @@ export function ringDiagnostics(
       ...clocks.warnings(id),
       ...hooks.warnings(id),
       ...slow.warnings(id),
+      ...(failsToLoad(membership.self)
+        ? [`onOwn of ${id} has never succeeded, so other members are preferred`]
+        : []),
     ],
     about(member) {
       const known = [...membership.living(), ...membership.clients()];

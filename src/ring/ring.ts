@@ -18,6 +18,7 @@ import { changeMethod, planMethod, serveCoordinator } from "./coordinator/coordi
 import { kindMismatchOf, requireCompatible } from "./decisions/compatibility.ts";
 import { mayStartWithoutCache } from "./decisions/readiness.ts";
 import { Departure } from "./departure.ts";
+import { BlockedLoop } from "./health/blocked-loop.ts";
 import type { Relay } from "./health/relay.ts";
 import { LastRelease } from "./last-release.ts";
 import {
@@ -39,6 +40,7 @@ import { HeldPartitions } from "./ownership/held-partitions.ts";
 import type { Hook, OwnReason, ReleaseReason } from "./ownership/hook-types.ts";
 import { Hooks } from "./ownership/hooks.ts";
 import { LateSaves } from "./ownership/late-saves.ts";
+import { LoadTrials } from "./ownership/load-trials.ts";
 import { Ownership } from "./ownership/ownership.ts";
 import type { PartitionHost } from "./ownership/partition-host.ts";
 import { keyBytesOf, type RingKey } from "./partition-map/keys.ts";
@@ -270,6 +272,11 @@ export class Ring extends RingEmitter {
         this.notify("owned");
       },
     });
+    new LoadTrials({
+      ...{ runtime, log, ring: this, hooks: this.#hooks, held: this.#held, membership: this.#membership },
+      hasData: host !== undefined,
+      announce: (about) => this.#announce(about),
+    });
     this.#ownership = ownership;
     this.#running.push({ stop: () => settledWithin(runtime, ownership.stop(), this.#lastRelease.leftMs) });
     this.#connect(ownership);
@@ -311,6 +318,9 @@ export class Ring extends RingEmitter {
       this.notify("lease");
       ownership.check();
     });
+    const loop = new BlockedLoop({ ...this.#options, hooksMs: () => this.#hooks.totalMs });
+    services.health.heartbeats.on("round", () => loop.sample());
+    services.on("fenced", () => loop.fenced());
     services.on("fenced", () => void this.#rejoin(ownership));
     services.on("missed", () => {
       if (mayStartWithoutCache(this.map, succession.missing.current)) this.notify("unavailable");

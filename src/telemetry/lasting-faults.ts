@@ -184,6 +184,11 @@ export const lastingFaults: Partial<Record<LogEvent, LastingFault>> = {
     code: "RINGCACHE_DATA",
     remedy: "To save all entries, use cache.entries({ backup: partition }).",
   },
+  "load-abandoned": { code: "RINGCACHE_OPTION", remedy: "It tries again with a backoff." },
+  "loop-blocked": {
+    code: "RINGCACHE_OPTION",
+    remedy: "Split the work or move it to a worker thread, or set leaseMs to twice that time on all members.",
+  },
   "handler-slow": { code: "RINGCACHE_DATA", remedy: "Shorten the handlers, or raise requestDeadlineMs." },
   "handler-stuck": { code: "RINGCACHE_OPTION", remedy: "Give whatever it awaits a timeout." },
   "release-incomplete": { code: "RINGCACHE_DATA" },

@@ -354,6 +354,11 @@ export const logEvents = {
     fields: { address: "advertised `host:port`", waitMs: "delay before rejoining" },
     meaning: "This node was declared dead again soon after rejoining, and backs off before the next attempt.",
   },
+  "loop-blocked": {
+    level: "error",
+    fields: { blockedMs: "duration", hook: "if one ran" },
+    meaning: "A blocked event loop cost this node its lease.",
+  },
   "rejoin-failed": { level: "warn", fields: { error }, meaning: "Rejoining failed and will be retried." },
   "advertised-silent": {
     level: "warn",
@@ -672,6 +677,11 @@ export const logEvents = {
     level: "warn",
     fields: { entries: "their number", error },
     meaning: "A hook's `cache` left out values that its serializer can't decode.",
+  },
+  "load-abandoned": {
+    level: "error",
+    fields: {},
+    meaning: "`onOwn` has never succeeded, so this node gives its partitions back.",
   },
   "handler-slow": {
     level: "warn",

@@ -2,7 +2,8 @@
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, settledWithin, sleep, type Timer } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
-import type { Assignment } from "../partition-map/partition-map.ts";
+import type { Assignment, Member } from "../partition-map/partition-map.ts";
+import { failsToLoad } from "../placement/failing-members.ts";
 import type { HeldPartitions } from "./held-partitions.ts";
 import type { OwnReason } from "./hook-types.ts";
 import type { Hooks } from "./hooks.ts";
@@ -24,6 +25,7 @@ export interface ActivationsOptions {
   readonly host: PartitionHost | undefined;
   readonly hooks: Hooks;
   readonly held: HeldPartitions;
+  self(): Member;
   waitMs(assignment: Assignment): number;
   view(): View;
   /** Called when `OwnershipEpoch.reconciliation` has an outcome to publish. */
@@ -154,12 +156,14 @@ export class Activations {
   }
 
   #leaveUnloaded(ownershipEpoch: OwnershipEpoch): void {
-    const { held, hooks, runtime, unloaded } = this.#options;
+    const { held, hooks, runtime, self, unloaded } = this.#options;
     ownershipEpoch.isUnloaded = true;
     unloaded(ownershipEpoch);
     if (held.isClosing) return;
     this.#failed.add(ownershipEpoch);
-    const delayMs = hookRetryDelayMs((hooks.failureOf(ownershipEpoch)?.times ?? 1) - 1);
+    const retries = (hooks.failureOf(ownershipEpoch)?.times ?? 1) - 1;
+    // A partition can't move while it loads, so a member that gives its partitions back takes the longest delay.
+    const delayMs = hookRetryDelayMs(failsToLoad(self()) ? Number.POSITIVE_INFINITY : retries);
     const atMs = runtime.monotonicMs() + delayMs;
     if (this.#retry !== undefined && this.#retry.atMs <= atMs) return;
     this.#retry?.timer.cancel();

@@ -154,7 +154,9 @@ export class Handovers {
 
   async #handOver(steps: readonly Step[]): Promise<void> {
     const { pace, publish, runtime } = this.#options;
-    const paced = pace(steps[0]!.handover.to);
+    // Unloaded partitions have no hook to wait for, and their requests are waiting already.
+    const isUnloaded = steps.every(({ ownershipEpoch }) => ownershipEpoch.isUnloaded);
+    const paced = isUnloaded ? undefined : pace(steps[0]!.handover.to);
     if (paced !== undefined) await Promise.race([paced, Promise.all(steps.map(({ end }) => end))]);
     await this.#seal(steps);
     if (this.#stopped) return;
@@ -195,6 +197,7 @@ export class Handovers {
     const { ownershipEpoch, handover } = step;
     handover.phase = "releasing";
     if (hooks.onRelease.length === 0) return hooks.releaseWithoutHook(ownershipEpoch);
+    if (ownershipEpoch.hooks === "none") return;
     // A node that was paused or has left may have been replaced already, so its hook mustn't be told of a handover.
     const isWanted = (): boolean => isCurrent(step) && membership.leaseHolds && departure.state !== "left";
     await hooks.release(ownershipEpoch, "handover", isWanted);

@@ -64,6 +64,7 @@ export class Hooks {
   /** At most one of these isn't overdue. */
   readonly #calls = new Set<Call>();
   readonly #failures = { onOwn: 0, onRelease: 0 };
+  readonly #finishedMs = { onOwn: 0, onRelease: 0 };
   /** The partitions whose latest hook has failed and will be repeated. */
   readonly #failing = new Map<OwnershipEpoch, { name: HookName; error: unknown; times: number }>();
   /** Limits a call for partitions that keep failing. Halving it isolates one whose data makes the hook throw. */
@@ -150,6 +151,13 @@ export class Hooks {
     const runningMs = { onOwn: 0, onRelease: 0 };
     for (const call of this.#calls) runningMs[call.name] ||= this.#runningMsOf(call);
     return { runningMs, failures: { ...this.#failures } };
+  }
+
+  /** How long each hook has run in total. */
+  get totalMs(): Record<HookName, number> {
+    const totalMs = { ...this.#finishedMs };
+    for (const call of this.#calls) totalMs[call.name] += this.#runningMsOf(call);
+    return totalMs;
   }
 
   /** One sentence for each hook that blocks partitions or keeps failing. */
@@ -253,6 +261,7 @@ export class Hooks {
     slow.cancel();
     timeout?.cancel();
     this.#calls.delete(call);
+    this.#finishedMs[name] += this.#runningMsOf(call);
     this.#retriedMax = failure === undefined ? 2 * this.#retriedMax : Math.ceil(tasks.length / 2);
     for (const task of tasks) this.#finish(task, failure);
     // The partitions' next steps come first, because they may queue further hooks.

@@ -16,7 +16,13 @@ import { microtask, type Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { TakeoverDelay } from "../health/takeover-delay.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { type Assignment, holds, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
+import {
+  type Assignment,
+  holds,
+  type Member,
+  memberOf,
+  type PartitionMap,
+} from "../partition-map/partition-map.ts";
 import { ownershipTokenOf } from "../partition-map/tokens.ts";
 import { Activations } from "./activations.ts";
 import type { CallDrain } from "./call-drain.ts";
@@ -95,6 +101,7 @@ export class Ownership {
     };
     this.#activations = new Activations({
       ...shared,
+      self: () => memberOf(this.#view.map, self.id) ?? self,
       waitMs: (assignment) =>
         Math.max(options.takeoverDelay.leftMs(assignment), options.hooks.lateSaves?.leftMs ?? 0),
       reconciled: () => this.#changes.wake(),

@@ -18,6 +18,7 @@ import {
 } from "../partition-map/partition-map.ts";
 import { withStandbys } from "../partition-map/standby.ts";
 import { balance, type Layout, noMember } from "./balance.ts";
+import { assignTrials, avoidingFailing } from "./failing-members.ts";
 import { disklessOf, workersOf } from "./failure-domains.ts";
 import { type MemberStates, memberStatesOf } from "./member-states.ts";
 import { type PlacementInput, place } from "./placement.ts";
@@ -59,7 +60,7 @@ type Disposition = "stays" | "promoted" | "restored" | "empty" | "orphan" | "awa
  * The result is balanced: counted by final owner (`incoming`, else `owner`) and excluding orphans, all live members
  * that aren't leaving have their shares (`shares.ts`). It is also minimal: no balanced plan changes the final owner of
  * fewer partitions that have a live or promoted owner. See `placement.ts` for replicas. The exceptions are members
- * without room (`room.ts`) and nodes that return with their disks (`handover-chains.ts`).
+ * without room (`room.ts`) or whose `onOwn` fails (`failing-members.ts`), and nodes that return with their disks (`handover-chains.ts`).
  */
 export function plan(
   map: PartitionMap,
@@ -84,7 +85,7 @@ export function plan(
     away.length > 0 &&
     !layout.target.some(needsTarget) &&
     !map.assignments.some((assignment) => delaysDeparture(assignment, states));
-  const eligible = withStandbys(
+  const eligible = eligibleOf(
     [...states.living, ...(isInGracePeriod ? away : [])],
     options.replicaCount + 1,
     map,
@@ -93,6 +94,7 @@ export function plan(
   const unbalanced = layout.target.slice();
   if (!isInGracePeriod) balance(layout, options.replicaCount, holdersAtRestart(map, layout, states));
   if (room !== undefined) redirectOwners(layout, unbalanced, room);
+  assignTrials(layout, states.living);
   const wantedBefore = map.assignments.map((assignment, partition) =>
     wantedOf(assignment, layout.target[partition]!, eligible, states, options.replicaCount),
   );
@@ -127,6 +129,11 @@ export function plan(
   const present = states.all.filter((member) => member.dead === "" || named.has(member.id));
   if (!changed && sameMembers(map.members, present)) return undefined;
   return { ...map, epoch, members: present, assignments, writer: "" };
+}
+
+/** The members, with `leaving` set for those that get nothing if a partition needs `needed` holders. */
+function eligibleOf(members: readonly Member[], needed: number, map: PartitionMap): readonly Member[] {
+  return avoidingFailing(withStandbys(members, needed, map), needed);
 }
 
 /** Whether a leaving member must remain a replica because the planned replacement is down. */
@@ -211,7 +218,7 @@ function wantedOf(
  */
 function layoutOf(map: PartitionMap, states: MemberStates, dispositions: readonly Disposition[]): Layout {
   const { survivors } = states;
-  const living = withStandbys(states.living, 1, map);
+  const living = eligibleOf(states.living, 1, map);
   const size = map.assignments.length;
   const owner = new Int32Array(size).fill(noMember);
   const target = new Int32Array(size).fill(noMember);

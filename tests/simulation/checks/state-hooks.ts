@@ -37,6 +37,8 @@ export interface Holding {
   isLost: boolean;
   /** It was lost in a disruption, which excuses the loss of unsaved changes. */
   isDisrupted?: boolean;
+  /** It was never served, because its node fenced itself while its first `onOwn` hung. */
+  isAbandoned?: boolean;
 }
 
 export interface Instance {
@@ -45,6 +47,8 @@ export interface Instance {
   /** By partition. */
   readonly holdings: Map<number, Holding>;
   state: "starting" | "up" | "closing" | "gone";
+  /** An `onOwn` has succeeded in time. */
+  hasLoaded?: boolean;
   /** This hook always fails, at any of its steps. */
   brokenHook?: HookName | undefined;
   /** Until then, on the simulation's clock, the database doesn't answer this instance. */
@@ -87,6 +91,7 @@ export class StateHooks {
     load: () => unknown,
   ): Promise<void> {
     const { holdings } = instance;
+    const startedAtMs = this.#sim.nowMs;
     for (const partition of partitions) {
       const token = context.token(partition);
       this.#checkOwn(instance, partition, token, context.ring);
@@ -101,7 +106,15 @@ export class StateHooks {
       for (const partition of partitions) holdings.delete(partition);
       throw error;
     }
-    for (const partition of partitions) holdings.get(partition)!.phase = "loaded";
+    const hasHung = this.#sim.nowMs - startedAtMs >= hangMs;
+    const isAbandoned = hasHung && !instance.hasLoaded && !partitions.some((one) => context.ring.holds(one));
+    instance.hasLoaded ||= !isAbandoned;
+    for (const partition of partitions)
+      Object.assign(
+        holdings.get(partition)!,
+        { phase: "loaded" },
+        isAbandoned && { isAbandoned, isLost: true },
+      );
   }
 
   /** `onRelease`: calls `save`, which must write a partition only if the database `accepts` its token in that tick. */
@@ -119,7 +132,8 @@ export class StateHooks {
       const holding = holdings.get(partition)!;
       holding.isLost = true;
       holding.isDisrupted ||= this.#conditions.isDisrupted;
-      if (!this.#mayLose(instance)) this.#violation(`hooks: ${id} has lost ${partition} without a fault`);
+      if (!holding.isAbandoned && !this.#mayLose(instance))
+        this.#violation(`hooks: ${id} has lost ${partition} without a fault`);
     };
     const accepts = (partition: number): boolean => {
       const { token, by } = this.#claims.get(partition)!;
