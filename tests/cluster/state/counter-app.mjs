@@ -1,7 +1,9 @@
 /**
  * 200 counters in a ring or a cache, which hooks load and save. It is driven like `library-child.mjs`. With `listener`,
- * it has its own signal listener, which closes the database and exits.
+ * it has its own signal listener, which closes the database and exits. `onOwn` throws while the file `brokenBy` exists, and
+ * parses JSON for `parseMs`.
  */
+import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createCache } from "ringcache";
@@ -9,13 +11,20 @@ import { joinRing } from "ringcache/ring";
 import { openStorage } from "./storage.mjs";
 
 const [kind, optionsJson] = process.argv.slice(2);
-const { folder, listener, binds = true, saveMs = 0, ...options } = JSON.parse(optionsJson);
+const { folder, listener, binds = true, saveMs = 0, brokenBy, parseMs = 0, ...options } = JSON.parse(optionsJson);
 const storage = openStorage(folder);
 const keys = Array.from({ length: 200 }, (_, i) => `counter:${i}`);
 const counters = new Map();
 
+function parse(forMs) {
+  const untilMs = performance.now() + forMs;
+  while (performance.now() < untilMs) JSON.parse(JSON.stringify(Array(300_000).fill("x".repeat(97))));
+}
+
 const hooks = {
   async onOwn(partitions, { ring, cache, reason, token }) {
+    if (brokenBy && existsSync(brokenBy)) throw new Error("this release is broken");
+    parse(parseMs);
     storage.note("own starts", ring.nodeId, partitions, [], reason);
     for (const partition of partitions) {
       const { values = [] } = storage.read(partition);
@@ -43,7 +52,7 @@ const hooks = {
 const add = (by, { key }) => counters.set(key, (counters.get(key) ?? 0) + by).get(key);
 const member =
   kind === "ring"
-    ? await joinRing({ ...options, ...hooks, handlers: { add } })
+    ? await joinRing({ ...options, ...hooks, handlers: { add, parse } })
     : await createCache({ ...options, ...hooks });
 const ring = kind === "ring" ? member : member.node.ring;
 if (listener) {
@@ -64,6 +73,13 @@ const commands = {
     ),
   exit: () => process.exit(0),
   crash: () => void setImmediate(() => JSON.parse("{")),
+  parse,
+  parseInHandler: (forMs) =>
+    ring.callOwner(
+      keys.find((key) => ring.ownsKey(key)),
+      "parse",
+      forMs,
+    ),
   owned: () => ring.ownedPartitions().length,
 };
 console.log(JSON.stringify(["ready"]));

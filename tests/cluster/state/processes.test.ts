@@ -1,17 +1,19 @@
 /** State survives signals and pauses of real processes. */
-import { rmSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { ask } from "../../support/command.ts";
 import { checkHooks, LibraryProcess } from "../../support/processes/library-process.ts";
 import { startNatsServer } from "../../support/servers/nats.ts";
+import { backends } from "../../support/servers/test-store.ts";
 import { newCluster, useNats } from "./counters.ts";
 import { StorageFolder } from "./storage-folder.ts";
 
 useNats();
 
 const script = fileURLToPath(new URL("counter-app.mjs", import.meta.url));
+const patiently = { timeout: 45_000 };
 const all = (value: number) => Array.from({ length: 200 }, () => value);
 
 function deployment(kind: "ring" | "cache", shared: object = {}) {
@@ -115,9 +117,86 @@ describe.each(["ring", "cache"] as const)("the last member of a %s", (kind) => {
   });
 });
 
-test("after all members of a ring are killed, the next one waits, and a warning says why", async () => {
+test.each(["ring", "cache"] as const)(
+  "a %s gets its counters back from a member whose onOwn throws, which is ready once it recovers",
+  async (kind) => {
+    const { start, spawn, storage } = deployment(kind);
+    const [a, b] = [await start(), await start()];
+    await a.do("add", 1);
+    const brokenBy = join(storage.path, "broken");
+    writeFileSync(brokenBy, "");
+    const broken = spawn({ brokenBy });
+    await expect
+      .poll(() => broken.stderr, patiently)
+      .toMatch(/onOwn.*leaves its partitions to other members/);
+    await expect.poll(async () => (await a.do<number>("owned")) + (await b.do<number>("owned"))).toBe(64);
+    expect(await a.do("add", 1)).toEqual(all(2));
+    expect(broken.stdout).toBe("");
+    rmSync(brokenBy);
+    await broken.ready();
+    expect(await broken.do("owned")).toBe(21);
+    expect(await broken.do("add", 1)).toEqual(all(3));
+  },
+);
+
+describe.each(backends)("with $name", (backend) => {
+  async function onStore() {
+    const store = await backend.start();
+    onTestFinished(() => store.stop());
+    return deployment("ring", { coordination: store.url });
+  }
+
+  test("unnamed members serve the saved counters after all were killed on this machine", async () => {
+    const { start } = await onStore();
+    const first = await start();
+    await first.do("add", 1);
+    const before = [await start(), await start()];
+    await signal("SIGTERM", first);
+    await signal("SIGKILL", ...before);
+    const after = await Promise.all([start(), start()]);
+    expect(await after[0].do("add", 1)).toEqual(all(2));
+    expect(after.map((child) => child.stderr)).toEqual(["", ""]);
+  });
+
+  test("the last member serves everything after owners and their standbys were killed together", async () => {
+    const { start } = await onStore();
+    const [a, b, c] = [await start(), await start(), await start()];
+    await signal("SIGKILL", a, b);
+    await expect.poll(() => c.do("owned"), patiently).toBe(64);
+  });
+});
+
+describe("a blocked event loop", () => {
+  const warning = (cause: string) =>
+    new RegExp(`RINGCACHE_OPTION.*event loop was blocked for \\d{4,} ms${cause}, .*leaseMs`);
+
+  test("is named in a warning with its hook, and a longer leaseMs makes the members ready", async () => {
+    const options = { parseMs: 4_500, partitions: 4 };
+    const { spawn } = deployment("ring", options);
+    const members = [spawn(), spawn()];
+    await expect
+      .poll(() => members.map(({ stderr }) => stderr).join(), patiently)
+      .toMatch(warning(" while onOwn was running"));
+    await signal("SIGKILL", ...members);
+
+    const { start } = deployment("ring", { ...options, leaseMs: 10_000 });
+    const advised = await Promise.all([start(), start()]);
+    expect(await advised[0].do("add", 1)).toEqual(all(1));
+    expect(advised.map((child) => child.stderr)).toEqual(["", ""]);
+  });
+
+  test.each(["parse", "parseInHandler"])("is named in a warning without a hook: %s", async (command) => {
+    const { start } = deployment("ring", { leaseMs: 1_500, heartbeatMs: 300 });
+    const [, blocked] = [await start(), await start()];
+    await blocked.do(command, 4_000).catch(() => undefined);
+    await expect.poll(() => blocked.stderr).toMatch(warning(""));
+  });
+});
+
+test("after all members of a ring are killed on another machine, the next one waits, and a warning says why", async () => {
   const { start, spawn, cluster } = deployment("ring");
-  await signal("SIGKILL", await start(), await start());
+  const elsewhere = { advertiseHost: "127.0.0.2" };
+  await signal("SIGKILL", await start(elsewhere), await start(elsewhere));
   const next = spawn();
   await expect
     .poll(() => next.stderr)
@@ -149,6 +228,7 @@ test("the late onRelease of a paused member is told that it has lost, and its to
   await expect.poll(() => storage.reasons("release", "b")).toEqual(["lost"]);
   await expect.poll(() => b.do("owned")).toBe(32);
   expect(await c.do("add", 0)).toEqual(newer);
+  expect(b.stderr).not.toMatch(/event loop/);
 });
 
 test.each([undefined, "exit"])(
