@@ -11,7 +11,15 @@ import { joinRing } from "ringcache/ring";
 import { openStorage } from "./storage.mjs";
 
 const [kind, optionsJson] = process.argv.slice(2);
-const { folder, listener, binds = true, saveMs = 0, brokenBy, parseMs = 0, ...options } = JSON.parse(optionsJson);
+const {
+  folder,
+  listener,
+  binds = true,
+  saveMs = 0,
+  brokenBy,
+  parseMs = 0,
+  ...options
+} = JSON.parse(optionsJson);
 const storage = openStorage(folder);
 const keys = Array.from({ length: 200 }, (_, i) => `counter:${i}`);
 const counters = new Map();
