@@ -7,23 +7,32 @@ import { DefaultDeserializer, serialize } from "node:v8";
 
 type Fields = Record<string, unknown>;
 
-/** Whether JSON, which is several times faster, yields the same value as a clone. */
-export function isJson(value: unknown, seen?: Set<object>): boolean {
-  if (typeof value === "number") return Number.isFinite(value) && !Object.is(value, -0);
-  if (typeof value !== "object" || value === null)
-    return typeof value === "string" || typeof value === "boolean" || value === null;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  if ((prototype !== Object.prototype && prototype !== Array.prototype) || seen?.has(value)) return false;
-  for (const field of Array.isArray(value) ? value : Object.values(value)) {
-    if (typeof field === "object" && field !== null) seen = (seen ?? new Set<object>()).add(value);
-    if (!isJson(field, seen)) return false;
-  }
-  seen?.add(value);
-  return true;
+/** What a value needs, cheapest first. `json` yields the same value as a clone, and `copy` a value that can be cloned. */
+const Need = { json: 0, clone: 1, copy: 2 } as const;
+
+/** Returns JSON text if that is exact. `checkSize` gets the size of each binary value before it is copied. */
+export function serializeClone(value: unknown, checkSize: (sizeBytes: number) => void): string | Buffer {
+  const need = needOf(value, undefined);
+  if (need === Need.json) return JSON.stringify(value);
+  return serialize(need === Need.clone ? value : cloneableOf(value, checkSize));
 }
 
-/** `checkSize` gets the size of each binary value before it is copied. */
-export function serializeClone(value: unknown, checkSize: (sizeBytes: number) => void): Buffer {
+function needOf(value: unknown, given: Set<object> | undefined): number {
+  if (typeof value === "string" || typeof value === "boolean" || value === null) return Need.json;
+  if (typeof value === "number" && Number.isFinite(value) && !Object.is(value, -0)) return Need.json;
+  if (typeof value !== "object") return isOmitted(value) ? Need.copy : Need.clone;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if ((prototype !== Object.prototype && prototype !== Array.prototype) || types.isProxy(value))
+    return types.isDate(value) ? Need.clone : Need.copy;
+  if (given?.has(value)) return Need.clone;
+  const seen = (given ?? new Set()).add(value);
+  let need: number = Need.json;
+  for (const field of Array.isArray(value) ? value : Object.values(value))
+    need = Math.max(need, needOf(field, seen));
+  return need;
+}
+
+function cloneableOf(value: unknown, checkSize: (sizeBytes: number) => void): unknown {
   const copies = new Map<object, unknown>();
   const cloneable = (given: unknown, name: string, usesToJson = true): unknown => {
     if (typeof given !== "object" || given === null) return isOmitted(given) ? undefined : given;
@@ -34,7 +43,7 @@ export function serializeClone(value: unknown, checkSize: (sizeBytes: number) =>
     if (types.isRegExp(given) || types.isNativeError(given) || types.isBoxedPrimitive(given)) return given;
     return copies.get(given) ?? copyOf(given, copies, cloneable);
   };
-  return serialize(cloneable(value, ""));
+  return cloneable(value, "");
 }
 
 /** A copy is registered before its contents, which may refer to it. */

@@ -6,7 +6,7 @@
 import { isUtf8 } from "node:buffer";
 import { type ErrorCode, messageOf, type Outcome, RingcacheError } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
-import { deserializeClone, isJson, serializeClone } from "./clones.ts";
+import { deserializeClone, serializeClone } from "./clones.ts";
 
 const Kind = { none: 0, bytes: 1, json: 2, clone: 3 } as const;
 /** Only 0.9.0 sends `methodUnknown` and `handlerFailed`, to a caller whose record it hasn't seen yet. */
@@ -31,21 +31,16 @@ export const rpcPayloadSizeBytesMax: number = payloadSizeBytesMax - callHeaderBy
 /** What a payload that JSON would alter becomes. */
 export type Encoding = "json" | "clone";
 
-function kindOf(payload: unknown, encoding: Encoding): number {
-  if (payload === undefined) return Kind.none;
-  if (encoding === "json") return payload instanceof Uint8Array ? Kind.bytes : Kind.json;
-  if (Buffer.isBuffer(payload)) return Kind.bytes;
-  return isJson(payload) || typeof payload === "function" ? Kind.json : Kind.clone;
-}
-
 /** Throws FIELD_INVALID, and VALUE_TOO_LARGE before bytes are copied. */
 function serialize(payload: unknown, encoding: Encoding): { kind: number; data: Uint8Array | string } {
+  if (payload === undefined) return { kind: Kind.none, data: "" };
+  if (payload instanceof Uint8Array && (encoding === "json" || Buffer.isBuffer(payload)))
+    return { kind: Kind.bytes, data: payload };
   try {
-    const kind = kindOf(payload, encoding);
-    if (kind === Kind.clone) return { kind, data: serializeClone(payload, checkSize) };
-    const data = kind === Kind.json ? JSON.stringify(payload) : ((payload ?? "") as Uint8Array | string);
-    if (data !== undefined) return { kind, data };
-    throw new TypeError("it has no JSON form");
+    const isJson = encoding === "json" || typeof payload === "function";
+    const data = isJson ? JSON.stringify(payload) : serializeClone(payload, checkSize);
+    if (data === undefined) throw new TypeError("it has no JSON form");
+    return { kind: typeof data === "string" ? Kind.json : Kind.clone, data };
   } catch (cause) {
     if (cause instanceof RingcacheError) throw cause;
     const message = `a payload or result can't be serialized: ${messageOf(cause)}`;
