@@ -17,6 +17,8 @@ export class RingEmitter extends EventEmitter<RingEvents> {
 
   constructor(log: Log) {
     super();
+    // A cache's own parts take up Node's default limit.
+    this.setMaxListeners(0);
     this.#log = log;
   }
 

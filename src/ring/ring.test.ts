@@ -26,7 +26,13 @@ test("a node that leaves after an incomplete drain stops serving its remaining p
     start();
     return ended;
   };
-  const one = await joinRing({ ...common, node: "one", drainTimeoutMs: 300, onRelease });
+  const one = await joinRing({
+    ...common,
+    node: "one",
+    drainTimeoutMs: 300,
+    onRelease,
+    whenHookFails: "continue",
+  });
   const two = await joinRing({ ...common, node: "two" });
   await begun;
   const owned = one.ownedPartitions().filter((partition) => one.serves(partition));

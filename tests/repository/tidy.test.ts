@@ -290,8 +290,8 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   prepared.push("src/library/thread/shared/network-defaults.ts");
   // They use only a constant of `os`.
   prepared.push("src/process/fatal-signals.ts", "src/process/shutdown-signals.ts");
-  // It uses only the serializer of `v8`.
-  prepared.push("src/library/encoding/serializers.ts");
+  // They use only the serializer of `v8`.
+  prepared.push("src/library/encoding/serializers.ts", "src/ring/rpc/clones.ts");
   // A failed adoption is reported and tried again.
   prepared.push("src/disk/pool-folder.ts");
   // The node works without that file.
@@ -335,8 +335,8 @@ test("an operation's arguments are indexed by field name", () => {
 test("only documented Node APIs are used", () => {
   const scripts = ["bench", "scripts", "deploy"].flatMap((folder) => sourcesUnder(folder, /\.(mjs|js|ts)$/));
   const undocumented = [
-    // Private members of Node's objects.
-    "\\._[a-zA-Z]",
+    // Private members of Node's objects. The manual of `v8` documents the exception for subclasses.
+    "\\._(?!readHostObject\\()[a-zA-Z]",
     "\\b_(handle|events|httpMessage|tickCallback|readableState|writableState)\\b",
     "\\.(latin1|utf8|ascii|hex|base64|ucs2)(Slice|Write)\\(",
     "\\b(process\\.|internal)[bB]inding\\b",
