@@ -335,8 +335,8 @@ test("an operation's arguments are indexed by field name", () => {
 test("only documented Node APIs are used", () => {
   const scripts = ["bench", "scripts", "deploy"].flatMap((folder) => sourcesUnder(folder, /\.(mjs|js|ts)$/));
   const undocumented = [
-    // Private members of Node's objects. The manual of `v8` documents the exception for subclasses.
-    "\\._(?!readHostObject\\()[a-zA-Z]",
+    // Private members of Node's objects.
+    "\\._[a-zA-Z]",
     "\\b_(handle|events|httpMessage|tickCallback|readableState|writableState)\\b",
     "\\.(latin1|utf8|ascii|hex|base64|ucs2)(Slice|Write)\\(",
     "\\b(process\\.|internal)[bB]inding\\b",

@@ -3,18 +3,40 @@
  * applied, and functions and symbols are omitted.
  */
 import { types } from "node:util";
-import { DefaultDeserializer, serialize } from "node:v8";
+import { deserialize, serialize } from "node:v8";
 
 type Fields = Record<string, unknown>;
 
 /** What a value needs, cheapest first. `json` yields the same value as a clone, and `copy` a value that can be cloned. */
 const Need = { json: 0, clone: 1, copy: 2 } as const;
 
+type Bytes = ArrayBufferView | ArrayBuffer;
+
 /** Returns JSON text if that is exact. `checkSize` gets the size of each binary value before it is copied. */
 export function serializeClone(value: unknown, checkSize: (sizeBytes: number) => void): string | Buffer {
   const need = needOf(value, undefined);
   if (need === Need.json) return JSON.stringify(value);
-  return serialize(need === Need.clone ? value : cloneableOf(value, checkSize));
+  let hasBytes = false;
+  const checked = (bytes: Bytes): Bytes => {
+    checkSize(bytes.byteLength);
+    hasBytes = true;
+    return bytes;
+  };
+  const cloneable = need === Need.clone ? value : cloneableOf(value, checked);
+  return serialize([cloneable, hasBytes]);
+}
+
+export function deserializeClone(message: Buffer): unknown {
+  const [value, hasBytes] = deserialize(message) as [unknown, boolean];
+  return hasBytes ? cloneableOf(value, withOwnBuffer) : value;
+}
+
+/** A deserialized typed array is a view of the whole message. */
+function withOwnBuffer(bytes: Bytes): Bytes {
+  if (Buffer.isBuffer(bytes)) return Buffer.from(bytes);
+  if (types.isTypedArray(bytes)) return bytes.slice();
+  if (!types.isDataView(bytes)) return bytes;
+  return new DataView(bytes.buffer.slice(bytes.byteOffset, bytes.byteOffset + bytes.byteLength));
 }
 
 function needOf(value: unknown, given: Set<object> | undefined): number {
@@ -32,12 +54,12 @@ function needOf(value: unknown, given: Set<object> | undefined): number {
   return need;
 }
 
-function cloneableOf(value: unknown, checkSize: (sizeBytes: number) => void): unknown {
+function cloneableOf(value: unknown, mapBytes: (bytes: Bytes) => Bytes): unknown {
   const copies = new Map<object, unknown>();
   const cloneable = (given: unknown, name: string, usesToJson = true): unknown => {
     if (typeof given !== "object" || given === null) return isOmitted(given) ? undefined : given;
-    if (ArrayBuffer.isView(given) || types.isArrayBuffer(given)) checkSize(given.byteLength);
-    if (ArrayBuffer.isView(given) || types.isArrayBuffer(given) || types.isDate(given)) return given;
+    if (ArrayBuffer.isView(given) || types.isArrayBuffer(given)) return mapBytes(given);
+    if (types.isDate(given)) return given;
     const { toJSON } = given as Fields;
     if (usesToJson && typeof toJSON === "function") return cloneable(toJSON.call(given, name), name, false);
     if (types.isRegExp(given) || types.isNativeError(given) || types.isBoxedPrimitive(given)) return given;
@@ -63,34 +85,15 @@ function copyOf(
     for (const value of given) set.add(cloneable(value, ""));
     return set;
   }
-  // Without a prototype, `__proto__` is a field like any other.
-  const copy: Fields = registered(Array.isArray(given) ? new Array(given.length) : Object.create(null));
-  for (const [name, value] of Object.entries(given))
-    if (!isOmitted(value)) copy[name] = cloneable(value, name);
+  // The spread makes `__proto__` a field like any other.
+  const copy = registered(Array.isArray(given) ? given.slice() : { ...given }) as Fields;
+  for (const [name, value] of Object.entries(copy)) {
+    if (isOmitted(value)) delete copy[name];
+    else if (typeof value === "object") copy[name] = cloneable(value, name);
+  }
   return copy;
 }
 
 function isOmitted(value: unknown): boolean {
   return typeof value === "function" || typeof value === "symbol";
-}
-
-/** Node documents `_readHostObject` for subclasses, but its types lack it. */
-const Deserializer = DefaultDeserializer as new (
-  bytes: Buffer,
-) => DefaultDeserializer & { _readHostObject(): Uint8Array | DataView };
-
-/** Gives each typed array a buffer of its own. By default it would be a view of the whole message. */
-class CloneDeserializer extends Deserializer {
-  override _readHostObject(): Uint8Array | DataView {
-    const view = super._readHostObject();
-    if (Buffer.isBuffer(view)) return Buffer.from(view);
-    if (!types.isDataView(view)) return view.slice();
-    return new DataView(view.buffer.slice(view.byteOffset, view.byteOffset + view.byteLength));
-  }
-}
-
-export function deserializeClone(bytes: Buffer): unknown {
-  const deserializer = new CloneDeserializer(bytes);
-  deserializer.readHeader();
-  return deserializer.readValue();
 }
