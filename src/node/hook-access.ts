@@ -30,7 +30,15 @@ export function withAccess(
   owner: () => Partitions,
 ): HookSettings<{ readonly ring: Ring }> {
   return wrapHooks(options, (hook) => async (partitions, context) => {
-    const access = new HookAccess(context.ring, options, owner(), partitions, context.reason);
+    // A node that closes without its lease releases as `lost`, but still has the entries.
+    const hasEntries = context.reason === "lost" && !partitions.some((one) => context.signalFor(one).aborted);
+    const access = new HookAccess(
+      context.ring,
+      options,
+      owner(),
+      partitions,
+      hasEntries ? "closing" : context.reason,
+    );
     try {
       await hook(partitions, { ...context, access });
     } finally {

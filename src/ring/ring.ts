@@ -262,9 +262,7 @@ export class Ring extends RingEmitter {
       departure: this.#departure,
       hooks: this.#hooks,
       drain: this.#drain,
-      // The partitions of a sole member wait for it, whatever its lease, until they are given up.
-      isUnreplaced: (partition) =>
-        fencing.mayServe(partition) || (this.config.backups > 0 && this.map.members.length === 1),
+      mayServe: (partition) => fencing.mayServe(partition),
       pace: (to) => pacing.wait(to),
       gather: (asked) => this.call(this.coordinator, changeMethod, asked),
       changed: () => {

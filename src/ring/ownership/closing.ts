@@ -23,8 +23,8 @@ export interface ClosingOptions {
   readonly hooks: Hooks;
   readonly drain: CallDrain;
   readonly departure: { readonly state: string };
-  /** Whether it is certain that no other node has taken the partition over. */
-  isUnreplaced(partition: number): boolean;
+  /** Whether it is certain that no other node serves the partition. */
+  mayServe(partition: number): boolean;
   /** Continues with a partition after an attempt to release it. */
   resume(ownershipEpoch: OwnershipEpoch): void;
 }
@@ -76,14 +76,14 @@ export class Closing {
 
   /** Returns whether `onRelease` has succeeded for all. */
   async #release(ready: readonly OwnershipEpoch[]): Promise<boolean> {
-    const { departure, drain, hooks, host, isUnreplaced, resume, runtime } = this.#options;
+    const { departure, drain, hooks, host, mayServe, resume, runtime } = this.#options;
     const current = (): OwnershipEpoch[] => ready.filter(({ state }) => state !== "over");
     const onHost = (step: (partition: number) => Promise<void> | undefined): Promise<void> =>
       settledWithin(runtime, Promise.all(current().map(({ partition }) => step(partition))), sealMsMax);
     await drain.run(current);
     await onHost((partition) => host?.drain?.(partition));
     // Peer leases count only while a partition is active.
-    const leased = new Set(current().filter(({ partition }) => isUnreplaced(partition)));
+    const leased = new Set(current().filter(({ partition }) => mayServe(partition)));
     for (const ownershipEpoch of current()) ownershipEpoch.state = "sealed";
     await onHost((partition) => host?.seal(partition));
     // Once this node has left, others take over despite its lease. What remains is released as `lost` when it stops.

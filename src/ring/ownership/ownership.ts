@@ -53,8 +53,8 @@ export interface OwnershipOptions extends Health {
    */
   readonly departure: { readonly state: string };
   readonly takeoverDelay: Pick<TakeoverDelay, "leftMs">;
-  /** See `ClosingOptions.isUnreplaced`. */
-  isUnreplaced(partition: number): boolean;
+  /** See `Fencing.mayServe`. */
+  mayServe(partition: number): boolean;
   /** See `HandoverPacing.wait`. */
   pace(to: Member): Promise<void> | undefined;
   /** Called when the set of partitions that this node serves has changed. */

@@ -83,7 +83,8 @@ describe.each(["ring", "cache"] as const)("the last member of a %s", (kind) => {
       await nats.kill();
       await signal("SIGTERM", member);
       expect([...storage.values.values()]).toEqual(all(1));
-      expect(storage.reasons("release", "a")).toEqual(["closing"]);
+      // Without a lease, another member may have taken over.
+      expect(storage.reasons("release", "a")).toEqual(["lost"]);
     },
   );
 

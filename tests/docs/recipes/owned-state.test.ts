@@ -197,7 +197,7 @@ function cacheProject(): string {
   const project = projectOf(`
     import { createCache } from "ringcache";
     import { onOwn, onRelease } from "./hooks.mjs";
-    const cache = await createCache({ coordination: process.env.DATABASE_URL, onOwn, onRelease });
+    const cache = await createCache({ coordination: process.env.COORDINATION ?? process.env.DATABASE_URL, onOwn, onRelease });
     await cache.bindToProcess();`);
   writeFileSync(join(project, "hooks.mjs"), recipe("A cache that loads and saves its entries"));
   return project;
@@ -217,6 +217,19 @@ test("a cache with the hooks starts with the entries that it had when its proces
     null,
     ...Array(49).fill({ version: 2 }),
   ]);
+});
+
+test("a cache with the hooks saves its entries when it stops while NATS is down", async (context) => {
+  const nats = await startNatsServer();
+  onTestFinished(() => nats.stop());
+  const [project, env] = [cacheProject(), [`DATABASE_URL=${(await startDatabase(context)).url}`]];
+  const first = await start(project, [...env, `COORDINATION=${nats.url}`]);
+  await first.evaluate(`cache.setMany(${keys}.map((key) => [key, 1]))`);
+  await nats.kill();
+  first.program.signal("SIGTERM");
+  await first.program.exited;
+  const second = await start(project, env);
+  expect(await second.evaluate(`Promise.all(${keys}.map((key) => cache.get(key)))`)).toEqual(all(1));
 });
 
 /** Starts servers with the guide's command, and another module if one is named. */

@@ -185,7 +185,7 @@ export class Owner {
       host: keeps ? this.host : undefined,
       hooks,
       drain: new CallDrain({ runtime, log: silentLog, hooks, dispatcher, requestDeadlineMs: 5_000 }),
-      isUnreplaced: () => this.membership.leaseHolds,
+      mayServe: () => this.membership.leaseHolds,
       pace: () => undefined,
       changed: () => {},
       crashDetector: { isDead: ({ incarnation }) => this.dead.has(incarnation) },
