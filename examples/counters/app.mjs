@@ -42,18 +42,20 @@ async function onOwn(partitions, { token }) {
   }
 }
 
-async function onRelease(partitions, { token }) {
-  if (!writesThrough) for (const partition of partitions) await save(partition, token(partition));
+async function onRelease(partitions, { token, reason }) {
+  if (!writesThrough) for (const partition of partitions) await save(partition, token(partition), reason);
   // Only after all saves, because one that throws cancels the move of all these partitions.
   for (const partition of partitions) owned.delete(partition);
 }
 
-async function save(partition, token) {
+async function save(partition, token, reason) {
   const { rowCount } = await database.query(
     "UPDATE counters SET counts = $3 WHERE partition = $1 AND token = $2",
     [partition, token, Object.fromEntries(owned.get(partition))],
   );
-  if (rowCount === 0) console.error(`Partition ${partition} has a newer owner, so its save was rejected`);
+  if (rowCount > 0) return;
+  if (reason !== "lost") throw new Error(`Another cluster has taken partition ${partition}`);
+  console.error(`Partition ${partition} has a newer owner, so its save was rejected`);
 }
 
 function addInMemory(by, { key, partition }) {

@@ -69,6 +69,8 @@ export interface About {
   readonly refused?: readonly number[];
   /** Present while the member's `onOwn` has only failed: the partition that it wants to try, if any. */
   readonly loadsOnly?: readonly number[];
+  /** Whether a ring's member was given `handlers`. */
+  readonly hasHandlers?: boolean;
   /** Present if the member has `--members-lost wait`. */
   readonly membersLost?: "wait";
   /** The member executes Lua scripts on its partitions. */

@@ -1,4 +1,5 @@
 /** Treats a signal that is about to end the process as an exit, because Node emits no `exit` event for it. */
+import cluster from "node:cluster";
 import { constants } from "node:os";
 import { microtask } from "../base/runtime.ts";
 import { runExitHandlers } from "./process-exit.ts";
@@ -21,16 +22,20 @@ const finishers = new Set<() => Promise<void> | undefined>();
 let stopIntercepting: (() => void) | undefined;
 
 /**
- * Runs the exit handlers before a signal kills the process. A signal without another listener first waits for `finish`, which
- * must not reject. Call the returned function once to stop watching.
+ * Runs the exit handlers before a signal kills the process. A signal without another listener, and the end of a
+ * `node:cluster` primary, first wait for `finish`, which must not reject. Call the returned function once to stop watching.
  */
 export function watchFatalSignals(finish?: () => Promise<void> | undefined): () => void {
   if (finish !== undefined) finishers.add(finish);
-  if (watcherCount++ === 0) for (const signal of watched) listen(signal);
+  if (watcherCount++ === 0) {
+    for (const signal of watched) listen(signal);
+    cluster.worker?.on("disconnect", onDisconnect);
+  }
   return () => {
     if (finish !== undefined) finishers.delete(finish);
     if (--watcherCount > 0) return;
     for (const signal of watched) process.off(signal, onSignal);
+    cluster.worker?.off("disconnect", onDisconnect);
     stopIntercepting?.();
     stopIntercepting = undefined;
   };
@@ -56,6 +61,17 @@ export function interceptRaisedSignals(mayBlock: boolean): () => void {
   };
 }
 
+/** A `node:cluster` worker exits as soon as its primary has ended, unless the disconnection counts as intended. */
+function onDisconnect(): void {
+  if (finishers.size === 0 || cluster.worker!.exitedAfterDisconnect) return;
+  cluster.worker!.exitedAfterDisconnect = true;
+  void finishAll().then(() => process.exit());
+}
+
+function finishAll(): Promise<unknown> {
+  return Promise.all(Array.from(finishers, (finish) => finish()));
+}
+
 function listen(signal: NodeJS.Signals): void {
   const isWanted = alwaysWatched.includes(signal) || process.listenerCount(signal) > 0;
   if (isWanted && watcherCount > 0 && !survivesSignals) process.prependListener(signal, onSignal);
@@ -76,5 +92,5 @@ function onSignal(signal: NodeJS.Signals): void {
     process.kill(process.pid, signal);
   };
   if (finishers.size === 0) raise();
-  else void Promise.all(Array.from(finishers, (finish) => finish())).then(raise);
+  else void finishAll().then(raise);
 }

@@ -52,7 +52,7 @@ export class ProcessBinding {
     );
     const unfollow = onProcessExit((step) => {
       if (step !== "leave" || ring.unsaved === 0) return;
-      const message = `the process is ending before onRelease has saved ${counted(ring.unsaved, "partition")}: await close() before exiting`;
+      const message = `the process is ending before onRelease has finished for ${counted(ring.unsaved, "partition")}: await close() before exiting`;
       this.#log.error({ event: "release-incomplete", err: new Error(message) }, message);
       warnAtExit({ message });
     });

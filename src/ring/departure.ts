@@ -321,7 +321,7 @@ export class Departure {
     const { held, log, store } = this.#options;
     const advice = store.outage
       ? `A handover needs the coordination store, but ${store.outage}`
-      : "Raise --drain-timeout, and check that the other processes respond";
+      : "Raise --drain-timeout, and check that the other processes respond and that no hook fails";
     log.error(
       { event: "drain-incomplete", partitions: held.active().length, err: error },
       `${what} (${messageOf(error)}). ${advice}.`,

@@ -91,6 +91,14 @@ function checkHandlers(handlers: Handlers): void {
 function startRing(options: JoinRingOptions): Promise<Ring> {
   const { onOwn, onRelease, whenHookFails, handlers } = options;
   return startMembership(options, (membership) =>
-    Ring.join({ ...membership, onOwn, onRelease, whenHookFails, handlers, closed: membership.release }),
+    Ring.join({
+      ...membership,
+      about: { ...membership.about, hasHandlers: handlers !== undefined },
+      onOwn,
+      onRelease,
+      whenHookFails,
+      handlers,
+      closed: membership.release,
+    }),
   );
 }

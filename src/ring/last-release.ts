@@ -6,7 +6,8 @@ import type { Log } from "../telemetry/log.ts";
 import { redactedMessageOf } from "../telemetry/redaction.ts";
 import type { CallDrain } from "./ownership/call-drain.ts";
 import { unsavedError } from "./ownership/closing.ts";
-import type { Hooks } from "./ownership/hooks.ts";
+import type { HeldPartitions } from "./ownership/held-partitions.ts";
+import { describedPartitions, type Hooks } from "./ownership/hooks.ts";
 import type { Ownership } from "./ownership/ownership.ts";
 import { livingMembers } from "./partition-map/partition-map.ts";
 import type { CallRing, Calls } from "./rpc/calls.ts";
@@ -28,6 +29,7 @@ export interface LastReleaseOptions {
   readonly drainTimeoutMs: number;
   readonly calls: Calls;
   readonly hooks: Hooks;
+  readonly held: HeldPartitions;
   readonly drain: CallDrain;
   readonly localData: { readonly isAttached: boolean };
   ownership(): Ownership;
@@ -58,7 +60,7 @@ export class LastRelease {
 
   /** Lets this node's own calls end, and releases the partitions that it hasn't handed over. Never rejects. */
   async run(): Promise<void> {
-    const { calls, drain, hooks, log, ownership, runtime } = this.#options;
+    const { calls, drain, held, hooks, log, ownership, runtime } = this.#options;
     const own = calls.toOwners.earlier();
     if (own !== undefined) await settledWithin(runtime, own, Math.min(drain.timeoutMs, this.leftMs));
     await this.awaitCallers();
@@ -67,7 +69,10 @@ export class LastRelease {
     runtime.soon(() => calls.dispatcher.wake());
     if (error === undefined) return;
     const err = new Error(redactedMessageOf(error.cause ?? error));
-    log.error({ event: "release-incomplete", err }, "onRelease has not saved all partitions");
+    log.error(
+      { event: "release-incomplete", err },
+      `onRelease has not saved ${describedPartitions(hooks.unsaved(held.all()))}`,
+    );
     if (hooks.retries) this.#unsaved = error;
   }
 
@@ -94,6 +99,6 @@ export class LastRelease {
     const { hooks } = this.#options;
     if (this.#unsaved !== undefined) throw this.#unsaved;
     // Partitions that were lost meanwhile aren't part of the last release.
-    if (hooks.retries && hooks.unsaved() > 0) throw unsavedError(hooks.unsaved());
+    if (hooks.retries && hooks.unsaved().length > 0) throw unsavedError(hooks.unsaved());
   }
 }

@@ -222,6 +222,7 @@ export class Ring extends RingEmitter {
       ring: this,
       drainTimeoutMs: config.drainTimeoutMs,
       calls: this.#calls,
+      held,
       hooks: this.#hooks,
       drain: this.#drain,
       ownership: () => this.#ownership!,
@@ -696,7 +697,7 @@ export class Ring extends RingEmitter {
 
   /** How many partitions have state that `onRelease` hasn't saved. */
   get unsaved(): number {
-    return this.#hooks.unsaved(this.#held.all());
+    return this.#hooks.unsaved(this.#held.all()).length;
   }
 
   /** Whether this node is leaving without the coordination store, and has no state that it could save meanwhile. */

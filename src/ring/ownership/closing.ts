@@ -2,13 +2,12 @@
  * Releases the partitions that a stopping node hasn't handed over, in the same order as a handover: calls drain, the host
  * seals, and `onRelease` runs. No `onOwn` runs on this node afterwards.
  */
-import { counted } from "../../base/counted.ts";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
 import type { CallDrain } from "./call-drain.ts";
 import { sealMsMax } from "./handovers.ts";
 import type { HeldPartitions } from "./held-partitions.ts";
-import type { Hooks } from "./hooks.ts";
+import { describedPartitions, type Hooks } from "./hooks.ts";
 import type { OwnershipEpoch } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
 import { hookRetryDelayMs } from "./retry-delay.ts";
@@ -55,7 +54,10 @@ export class Closing {
     await settledWithin(runtime, this.#releasing, timeoutMs);
     const left = this.#unreleased();
     if (left.length === 0) return undefined;
-    return unsavedError(left.length, left.map((one) => hooks.failureOf(one)).find(Boolean)?.error);
+    return unsavedError(
+      left.map(({ partition }) => partition),
+      left.map((one) => hooks.failureOf(one)).find(Boolean)?.error,
+    );
   }
 
   /** A partition that has never been served has no state to lose. */
@@ -64,13 +66,19 @@ export class Closing {
   }
 
   async #releaseAll(): Promise<void> {
-    const { held, runtime } = this.#options;
+    const { held, hooks, runtime } = this.#options;
     const pending = (): OwnershipEpoch[] =>
       held.all().filter((one) => isLoaded(one) || one.hooks === "loading");
-    for (let retries = 0; pending().length > 0; ) {
-      const ready = pending().filter(({ hooks, handover }) => hooks === "owned" && handover === undefined);
+    while (pending().length > 0) {
+      const ready = pending().filter((one) => one.hooks === "owned" && one.handover === undefined);
       if (ready.length === 0) await sleep(runtime, pollMs);
-      else if (!(await this.#release(ready))) await sleep(runtime, hookRetryDelayMs(retries++));
+      else if (!(await this.#release(ready))) {
+        const times = pending().reduce(
+          (least, one) => Math.min(least, hooks.failureOf(one)?.times ?? 1),
+          Infinity,
+        );
+        await sleep(runtime, hookRetryDelayMs(times - 1));
+      }
     }
   }
 
@@ -97,9 +105,9 @@ export class Closing {
 }
 
 /** `cause` is the hook's last error, if it has thrown. */
-export function unsavedError(partitions: number, cause?: unknown): RingcacheError {
+export function unsavedError(partitions: readonly number[], cause?: unknown): RingcacheError {
   const why = cause === undefined ? "a hook did not end in time" : messageOf(cause);
-  const message = `onRelease has not saved ${counted(partitions, "partition")}: ${why}`;
+  const message = `onRelease has not saved ${describedPartitions(partitions)}: ${why}`;
   return new RingcacheError("HOOK_FAILED", message, { cause, outcome: "unknown" });
 }
 

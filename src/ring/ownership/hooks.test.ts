@@ -54,6 +54,33 @@ test("an onOwn that times out is aborted and frees other partitions, but its own
   ]);
 });
 
+test.each([0, 5, 63])(
+  "partition %i, whose data makes both hooks throw, is isolated within a second",
+  async (bad) => {
+    await node.stop();
+    node = await Owner.start({ keeps: false, whenHookFails: "retry", partitions: 64 });
+    let isBad = true;
+    const hook = (partitions: number[]): void => {
+      if (isBad && partitions.includes(bad)) throw new Error("a bad row");
+    };
+    node.own.push(hook);
+    node.release.push(hook);
+    await node.publish(Object.fromEntries(Array.from({ length: 64 }, (_, i) => [i, { owner: "a" }])));
+    const advance = async (ms: number) => {
+      for (let i = 0; i < ms; i += 50) await node.runtime.advance(50);
+    };
+    await advance(1_000);
+    expect(node.held.active().length).toBe(63);
+    expect(node.hooks.warnings("a")).toEqual([expect.stringContaining(`fails for partition ${bad}, and`)]);
+    isBad = false;
+    await advance(2_000);
+    isBad = true;
+    const released = node.ownership.releaseAll(1_000, false);
+    await advance(1_000);
+    expect((await released)?.message).toBe(`onRelease has not saved partition ${bad}: a bad row`);
+  },
+);
+
 test("the loss of a partition aborts its onOwn, and onRelease follows only if that has succeeded", async () => {
   const own = manual("own");
   manual("release");

@@ -43,6 +43,15 @@ interface Task {
   done(): void;
 }
 
+interface Failure {
+  readonly name: HookName;
+  readonly error: unknown;
+  /** How many partitions the failed call had. */
+  readonly partitions: number;
+  /** 1, plus the consecutive failures in a call of its own. So there is no backoff while the calls are being split. */
+  readonly times: number;
+}
+
 interface Call {
   readonly name: HookName;
   readonly tasks: readonly Task[];
@@ -66,8 +75,8 @@ export class Hooks {
   readonly #failures = { onOwn: 0, onRelease: 0 };
   readonly #finishedMs = { onOwn: 0, onRelease: 0 };
   /** The partitions whose latest hook has failed and will be repeated. */
-  readonly #failing = new Map<OwnershipEpoch, { name: HookName; error: unknown; times: number }>();
-  /** Limits a call for partitions that keep failing. Halving it isolates one whose data makes the hook throw. */
+  readonly #failing = new Map<OwnershipEpoch, Failure>();
+  /** Limits a call for partitions that have failed. Halving it isolates one whose data makes the hook throw. */
   #retriedMax = Number.POSITIVE_INFINITY;
   readonly #idleListeners: (() => void)[] = [];
 
@@ -90,22 +99,22 @@ export class Hooks {
     return this.#tasks.some((task) => partitionOf(task) === partition);
   }
 
-  /** How many partitions that were served have an `onRelease` running or queued, or are loaded and among `held`. */
-  unsaved(held: readonly OwnershipEpoch[] = []): number {
-    if (this.onRelease.length === 0) return 0;
+  /** The partitions that were served and have an `onRelease` running or queued, or are loaded and among `held`. */
+  unsaved(held: readonly OwnershipEpoch[] = []): number[] {
+    if (this.onRelease.length === 0) return [];
     const releasing = this.#tasks
       .filter(({ name }) => name === "onRelease")
       .map((task) => task.ownershipEpoch);
     const loaded = [...releasing, ...held.filter(({ hooks }) => hooks === "owned")];
-    return new Set(loaded.filter(({ hasServed }) => hasServed).map(({ partition }) => partition)).size;
+    return [...new Set(loaded.filter(({ hasServed }) => hasServed).map(({ partition }) => partition))];
   }
 
   get #tasks(): Task[] {
     return [...this.#queue, ...[...this.#calls].flatMap((call) => call.tasks)];
   }
 
-  /** The partition's consecutive failed hooks, and the last error. */
-  failureOf(ownershipEpoch: OwnershipEpoch): { readonly error: unknown; readonly times: number } | undefined {
+  /** Undefined unless the partition's latest hook has failed. */
+  failureOf(ownershipEpoch: OwnershipEpoch): Failure | undefined {
     return this.#failing.get(ownershipEpoch);
   }
 
@@ -169,9 +178,9 @@ export class Hooks {
           `${call.name} of ${node} has been running for ${Math.floor(this.#runningMsOf(call) / 1_000)} s, and blocks ${counted(call.tasks.length, "partition")}`,
       );
     const failing = (["onOwn", "onRelease"] as const).flatMap((name) => {
-      const all = [...this.#failing.values()].filter((one) => one.name === name);
+      const all = [...this.#failing].filter(([, one]) => one.name === name);
       if (all.length === 0) return [];
-      return `${name} of ${node} fails for ${counted(all.length, "partition")}, and is retried: ${redactedMessageOf(all.at(-1)!.error)}`;
+      return `${name} of ${node} fails for ${describedPartitions(all.map(([{ partition }]) => partition))}, and is retried: ${redactedMessageOf(all.at(-1)![1].error)}`;
     });
     return [...slow, ...failing];
   }
@@ -186,6 +195,8 @@ export class Hooks {
     ownershipEpoch: OwnershipEpoch,
     isNeeded: () => boolean,
   ): Promise<void> {
+    const failed = this.#failing.get(ownershipEpoch)?.partitions ?? Number.POSITIVE_INFINITY;
+    this.#retriedMax = Math.min(this.#retriedMax, Math.ceil(failed / 4));
     return new Promise((done) => {
       this.#queue.push({ name, reason, ownershipEpoch, isNeeded, done });
       microtask(() => this.#next());
@@ -222,12 +233,9 @@ export class Hooks {
     const [first] = taken;
     if (first === undefined) return true;
     if (first.name !== task.name || first.reason !== task.reason) return false;
-    if (this.#keepsFailing(first) !== this.#keepsFailing(task)) return false;
-    return !this.#keepsFailing(task) || taken.length < this.#retriedMax;
-  }
-
-  #keepsFailing({ ownershipEpoch }: Task): boolean {
-    return (this.#failing.get(ownershipEpoch)?.times ?? 0) > 1;
+    const hasFailed = this.#failing.has(task.ownershipEpoch);
+    if (this.#failing.has(first.ownershipEpoch) !== hasFailed) return false;
+    return !hasFailed || taken.length < this.#retriedMax;
   }
 
   async #call(tasks: readonly Task[]): Promise<void> {
@@ -263,7 +271,7 @@ export class Hooks {
     this.#calls.delete(call);
     this.#finishedMs[name] += this.#runningMsOf(call);
     this.#retriedMax = failure === undefined ? 2 * this.#retriedMax : Math.ceil(tasks.length / 2);
-    for (const task of tasks) this.#finish(task, failure);
+    for (const task of tasks) this.#finish(task, failure, tasks.length);
     // The partitions' next steps come first, because they may queue further hooks.
     microtask(() => this.#next());
   }
@@ -293,7 +301,7 @@ export class Hooks {
             partitions: tasks.map(partitionOf),
             error: redactedMessageOf(error),
           },
-          `${name} threw; ${isRepeated ? "it will be retried" : "the ownership change continues"}`,
+          `${name} threw for ${describedPartitions(tasks.map(partitionOf))}; ${isRepeated ? "it will be retried" : "the ownership change continues"}`,
         );
         if (this.retries) return { error };
       }
@@ -301,10 +309,14 @@ export class Hooks {
     return undefined;
   }
 
-  #finish({ name, ownershipEpoch, done }: Task, failure: { error: unknown } | undefined): void {
-    const times = (this.#failing.get(ownershipEpoch)?.times ?? 0) + 1;
+  #finish(
+    { name, ownershipEpoch, done }: Task,
+    failure: { error: unknown } | undefined,
+    partitions: number,
+  ): void {
+    const times = partitions > 1 ? 1 : (this.#failing.get(ownershipEpoch)?.times ?? 0) + 1;
     if (failure === undefined || ownershipEpoch.state === "over") this.#failing.delete(ownershipEpoch);
-    else this.#failing.set(ownershipEpoch, { name, error: failure.error, times });
+    else this.#failing.set(ownershipEpoch, { name, error: failure.error, partitions, times });
     if (name === "onOwn") ownershipEpoch.hooks = failure === undefined ? "owned" : "none";
     else ownershipEpoch.hooks = failure === undefined ? "released" : "owned";
     if (ownershipEpoch.hooks !== "owned") ownershipEpoch.lifetime.end();
@@ -336,6 +348,12 @@ function partitionAccessOf(
       return lifetime.signal;
     },
   };
+}
+
+/** Names a few partitions, and counts more. */
+export function describedPartitions(partitions: readonly number[]): string {
+  if (partitions.length > 4) return counted(partitions.length, "partition");
+  return `partition${partitions.length === 1 ? "" : "s"} ${partitions.join(", ")}`;
 }
 
 function lostError(): RingcacheError {

@@ -1,4 +1,4 @@
-/** Steers the plan around members whose `onOwn` has never succeeded; see `ring/ownership/load-trials.ts`. */
+/** Steers the plan around members whose `onOwn` has never succeeded; see `ring/ownership/load-trials.ts`. Likewise for those that lack `handlers`. */
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
 import { type Layout, noMember } from "./balance.ts";
 
@@ -8,8 +8,14 @@ export function failsToLoad(member: Member): boolean {
 
 /** If `needed` other members are staying, the failing ones count as leaving. So nothing moves if all members fail. */
 export function avoidingFailing(members: readonly Member[], needed: number): readonly Member[] {
-  if (members.filter((member) => !member.leaving && !failsToLoad(member)).length < needed) return members;
-  return members.map((member) => (failsToLoad(member) ? { ...member, leaving: true } : member));
+  const hasHandlers = members.some(
+    (member) => !member.leaving && !failsToLoad(member) && aboutOf(member).hasHandlers,
+  );
+  // A script that joins only to make calls would fail those to its own keys.
+  const fails = (member: Member): boolean =>
+    failsToLoad(member) || (hasHandlers && aboutOf(member).hasHandlers === false);
+  if (members.filter((member) => !member.leaving && !fails(member)).length < needed) return members;
+  return members.map((member) => (fails(member) ? { ...member, leaving: true } : member));
 }
 
 /** Gives each failing member the partition that it wants to try. `living` are the layout's members as they announce themselves. */

@@ -4,6 +4,7 @@
  */
 import { types } from "node:util";
 import { deserialize, serialize } from "node:v8";
+import { described, isPlainObject } from "../../config/options.ts";
 
 type Fields = Record<string, unknown>;
 
@@ -56,16 +57,23 @@ function needOf(value: unknown, given: Set<object> | undefined): number {
 
 function cloneableOf(value: unknown, mapBytes: (bytes: Bytes) => Bytes): unknown {
   const copies = new Map<object, unknown>();
-  const cloneable = (given: unknown, name: string, usesToJson = true): unknown => {
+  const cloneable = (given: unknown, name: string, isInInstance: boolean, usesToJson = true): unknown => {
     if (typeof given !== "object" || given === null) return isOmitted(given) ? undefined : given;
     if (ArrayBuffer.isView(given) || types.isArrayBuffer(given)) return mapBytes(given);
     if (types.isDate(given)) return given;
     const { toJSON } = given as Fields;
-    if (usesToJson && typeof toJSON === "function") return cloneable(toJSON.call(given, name), name, false);
+    if (usesToJson && typeof toJSON === "function")
+      return cloneable(toJSON.call(given, name), name, true, false);
     if (types.isRegExp(given) || types.isNativeError(given) || types.isBoxedPrimitive(given)) return given;
-    return copies.get(given) ?? copyOf(given, copies, cloneable);
+    const isData = Array.isArray(given) || isPlainObject(given) || types.isMap(given) || types.isSet(given);
+    // A promise or a stream would arrive as `{}`. Within a class instance, it is as private as the methods.
+    if (!isData && !isInInstance && Symbol.toStringTag in given && Object.keys(given).length === 0)
+      throw new TypeError(`it contains ${described(given)}`);
+    return (
+      copies.get(given) ?? copyOf(given, copies, (field, at) => cloneable(field, at, isInInstance || !isData))
+    );
   };
-  return cloneable(value, "");
+  return cloneable(value, "", false);
 }
 
 /** A copy is registered before its contents, which may refer to it. */

@@ -34,6 +34,17 @@ test("handlers are served from the moment of the join", async () => {
   await joining;
 });
 
+test("a member without handlers gets no keys while one with handlers stays", async () => {
+  const cluster = newCluster();
+  const service = await join({ ...cluster, handlers: { ping: () => "pong" } });
+  const script = await join(cluster);
+  await script.bindToProcess();
+  await script.rebalance();
+  expect(await Promise.all(keys.map((key) => script.callOwner(key, "ping")))).toEqual(keys.map(() => "pong"));
+  await service.close();
+  await balanced(script);
+});
+
 test.each(["handle", "handlers"])(
   "unawaited calls of %s start in order per key while partitions move",
   async (api) => {
@@ -344,6 +355,8 @@ describe("a call to one of handlers, on the caller's node and on another", () =>
       const [one, other] = await a.callOwner<object[]>(key, "echo", [shared, shared]);
       expect(one).toBe(other);
       expect((await a.callOwner<Uint8Array>(key, "echo", Uint8Array.of(1, 2))).buffer.byteLength).toBe(2);
+      for (const lost of [Promise.resolve(), new Headers(), [].values()])
+        await expect(a.callOwner(key, "echo", { lost })).rejects.toMatchObject({ code: "FIELD_INVALID" });
       await expect(a.callOwner(key, "echo", () => {})).rejects.toMatchObject({ code: "FIELD_INVALID" });
       await expect(a.callOwner(key, "echo", [new Uint8Array(2 ** 27)])).rejects.toMatchObject({
         code: "VALUE_TOO_LARGE",
@@ -530,6 +543,7 @@ test("a key that is neither a string nor bytes counts as its text", async () => 
     expect([a.nodeFor(key), a.ownsKey(key)]).toEqual([a.nodeForPartition(31), a.serves(31)]);
     expect(await a.callOwner(key, "key")).toEqual(["42", 31]);
   }
+  expect(() => a.partitionFor({ id: 1 } as never)).toThrow("not an object");
   expect(() => a.partitionFor(undefined as never)).toThrow("a key can't be undefined");
 });
 

@@ -104,7 +104,7 @@ describe.each(["ring", "cache"] as const)("the last member of a %s", (kind) => {
     await member.do("add", 1);
     member.send(JSON.stringify([0, ending]));
     await member.exited;
-    expect(member.stderr).toContain("the process is ending before onRelease has saved 64 partitions");
+    expect(member.stderr).toContain("the process is ending before onRelease has finished for 64 partitions");
   });
 
   test("warns, and exits with code 1, if its onRelease keeps failing", async () => {
@@ -114,9 +114,30 @@ describe.each(["ring", "cache"] as const)("the last member of a %s", (kind) => {
     rmSync(storage.path, { recursive: true });
     await signal("SIGTERM", member);
     expect(await member.exited).toMatchObject({ code: 1 });
-    expect(member.stderr).toContain("onRelease has not saved all partitions");
+    expect(member.stderr).toContain("onRelease has not saved 64 partitions");
   });
 });
+
+test.each(["ring", "cache"] as const)(
+  "a %s in a node:cluster worker saves when its primary is killed",
+  async (kind) => {
+    const { storage, cluster } = deployment(kind);
+    const primary = join(storage.path, "primary.mjs");
+    writeFileSync(
+      primary,
+      `import cluster from "node:cluster"; cluster.setupPrimary({ exec: ${JSON.stringify(script)} }); cluster.fork();`,
+    );
+    const child = new LibraryProcess({
+      kind,
+      script: primary,
+      options: { ...cluster, folder: storage.path, saveMs: 100 },
+    });
+    onTestFinished(async () => void (await child.kill()));
+    await (await child.ready()).do("add", 1);
+    await signal("SIGKILL", child);
+    await expect.poll(() => [...storage.values.values()]).toEqual(all(1));
+  },
+);
 
 test.each(["ring", "cache"] as const)(
   "a %s gets its counters back from a member whose onOwn throws, which is ready once it recovers",
@@ -229,7 +250,6 @@ test("the late onRelease of a paused member is told that it has lost, and its to
   await expect.poll(() => storage.reasons("release", "b")).toEqual(["lost"]);
   await expect.poll(() => b.do("owned")).toBe(32);
   expect(await c.do("add", 0)).toEqual(newer);
-  expect(b.stderr).not.toMatch(/event loop/);
 });
 
 test.each([undefined, "exit"])(

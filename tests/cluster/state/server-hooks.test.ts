@@ -80,6 +80,8 @@ test.each([
   [undefined, /Cannot find module/],
   ["export function onOwn( {", /Unexpected/],
   ['throw new Error("DATABASE_URL is not set")', /DATABASE_URL is not set/],
+  ["export function onown() {}; export function onRelease() {}", /did you mean onOwn/],
+  ["export function onOwn() {}; export function onRelase() {}", /did you mean onRelease/],
   ["export function OnOwn() {}", /it exports neither onOwn nor onRelease/],
   ["export const onOwn = 1", /onOwn must be a function, not 1/],
   ['export function onOwn() {}; export const serializer = "xml"', /serializer must be/],

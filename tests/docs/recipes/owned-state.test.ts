@@ -139,12 +139,24 @@ test.for(["NATS", "PostgreSQL"])(
   },
 );
 
+test("a process whose rows a second cluster has taken warns, and exits with code 1", async (context) => {
+  const env = [`DATABASE_URL=${(await startDatabase(context)).url}`];
+  const production = await start(
+    projectOf(counters.replace("platform:", "drainTimeoutMs: 1_000, platform:")),
+    env,
+  );
+  await stop(await start(projectOf(counters), [...env, "COORDINATION=./.ringcache"]));
+  production.program.signal("SIGTERM");
+  expect(await production.program.exited).toMatchObject({ code: 1 });
+  expect(production.program.stderr).toContain("onRelease has not saved 64 partitions");
+});
+
 test("each key's timer fires once, on the owner that has taken it over", async (context) => {
   const env = [`DATABASE_URL=${(await startDatabase(context)).url}`];
   const timers = `
     let clockMs = 0;
     const fired = [];
-    const Date = { now: () => globalThis.Date.now() + clockMs };
+    class Date extends globalThis.Date { static now = () => globalThis.Date.now() + clockMs; }
     function schedule(time, context) {
       owned.get(context.partition).set(context.key, time);
       callAt(time, "fire", context);
@@ -174,7 +186,7 @@ test("each key's timer fires once, on the owner that has taken it over", async (
   await expect.poll(() => first.evaluate("fired.length")).toBe(50);
   // Beyond the limit of setTimeout, and overdue for the second process.
   const monthMs = 30 * 86_400_000;
-  await schedule(first, `Date.now() + ${monthMs}`);
+  await schedule(first, `new Date(Date.now() + ${monthMs})`);
   const second = await start(project, [...env, `CLOCK_MS=${monthMs}`]);
   expect(await first.evaluate("fired.length")).toBe(50);
   await stop(first);
