@@ -139,7 +139,7 @@ export class Activations {
   }
 
   async #load(ownershipEpoch: OwnershipEpoch, ready: Promise<unknown> | undefined): Promise<void> {
-    const { held, hooks, host, view } = this.#options;
+    const { held, hooks, host, self, view } = this.#options;
     const isOpening = (): boolean => ownershipEpoch.state === "opening";
     if (ready !== undefined) await ready;
     if (!isOpening()) return;
@@ -147,7 +147,10 @@ export class Activations {
     const reason: OwnReason = hasServed
       ? "resumed"
       : (host?.prepare?.(partition) ?? reasons[view().map.assignments[partition]!.came]);
-    await hooks.own(ownershipEpoch, reason, () => isOpening() && !held.isClosing);
+    // A partition can't move while it waits for the hook, so a member that gives it back doesn't try again.
+    const isGivenBack = (): boolean =>
+      failsToLoad(self()) && view().map.assignments[partition]!.incoming !== "";
+    await hooks.own(ownershipEpoch, reason, () => isOpening() && !held.isClosing && !isGivenBack());
     if (!isOpening()) return;
     const lacksLoad = reason === "empty" && hooks.retries && hooks.onOwn.length > 0;
     const isServedOnStandby = held.isClosing && held.servesReleased && host !== undefined && !lacksLoad;
@@ -162,7 +165,7 @@ export class Activations {
     if (held.isClosing) return;
     this.#failed.add(ownershipEpoch);
     const retries = (hooks.failureOf(ownershipEpoch)?.times ?? 1) - 1;
-    // A partition can't move while it loads, so a member that gives its partitions back takes the longest delay.
+    // The longest delay lets a failing member's announcement reach the map before it loads again.
     const delayMs = hookRetryDelayMs(failsToLoad(self()) ? Number.POSITIVE_INFINITY : retries);
     const atMs = runtime.monotonicMs() + delayMs;
     if (this.#retry !== undefined && this.#retry.atMs <= atMs) return;

@@ -40,7 +40,7 @@ export const state = {
   serveBeforeOwn: [
     {
       file: "ring/ownership/activations.ts",
-      code: "await hooks.own(ownershipEpoch, reason, () => isOpening() && !held.isClosing);",
+      code: "await hooks.own(ownershipEpoch, reason, () => isOpening() && !held.isClosing && !isGivenBack());",
       becomes: `void hooks.own(ownershipEpoch, reason, () => !held.isClosing);
         return this.#activate(ownershipEpoch);`,
     },
