@@ -110,6 +110,17 @@ describe("a move that is cancelled while onRelease runs", () => {
   });
 });
 
+test("without onRelease, a move that is cancelled after it has aborted the signal runs onOwn again", async () => {
+  const signals: AbortSignal[] = [];
+  node.own.push((_, { signalFor }) => signals.push(signalFor(0)));
+  node.bucket.faults.push(...new Array<"lost">(20).fill("lost"));
+  await node.publish({ 0: { owner: "a", ...moving } });
+  await until(() => signals[0]?.aborted === true, "the move has aborted the signal");
+  await node.publish({ 0: { incoming: "" } });
+  await until(() => node.held.isActive(0), "the partition is served again");
+  expect(signals.map(({ aborted }) => aborted)).toEqual([true, false]);
+});
+
 test("a node without its lease is told neither of a handover nor of closing, because it may have been replaced", async () => {
   node.release.push((of, { reason }) => node.events.push(`release ${of.join()} ${reason}`));
   node.membership.leaseHolds = false;
