@@ -107,7 +107,8 @@ export class StateHooks {
       throw error;
     }
     const hasHung = this.#sim.nowMs - startedAtMs >= hangMs;
-    const isAbandoned = hasHung && !instance.hasLoaded && !partitions.some((one) => context.ring.holds(one));
+    const isAbandoned =
+      hasHung && !instance.hasLoaded && partitions.every((one) => context.signalFor(one).aborted);
     instance.hasLoaded ||= !isAbandoned;
     for (const partition of partitions)
       Object.assign(
