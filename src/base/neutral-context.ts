@@ -2,7 +2,8 @@
 import { AsyncResource } from "node:async_hooks";
 
 const type = "ringcache.neutral";
-const atStart = new AsyncResource(type);
+/** Only its context is needed. Jest would report a resource that is never destroyed as an open handle. */
+const atStart = new AsyncResource(type).emitDestroy();
 
 /** Runs `work` in the async context in which this module was loaded. */
 export function inNeutralContext<T>(work: () => T): T {

@@ -3,6 +3,7 @@
  * and fail on demand. The database accepts a write only under the latest token that `onOwn` has written.
  */
 import { sleep } from "../../../src/base/runtime.ts";
+import { clockDriftMax } from "../../../src/ring/membership/clocks.ts";
 import type {
   HookName,
   OwnershipChange,
@@ -106,7 +107,8 @@ export class StateHooks {
       for (const partition of partitions) holdings.delete(partition);
       throw error;
     }
-    const hasHung = this.#sim.nowMs - startedAtMs >= hangMs;
+    // The process's clock may run faster than the simulation's.
+    const hasHung = this.#sim.nowMs - startedAtMs >= hangMs / (1 + clockDriftMax);
     const isAbandoned =
       hasHung && !instance.hasLoaded && partitions.every((one) => context.signalFor(one).aborted);
     instance.hasLoaded ||= !isAbandoned;
