@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 
-const page = new URL("../../docs/contributing/testing.md", import.meta.url);
+const page = new URL("README.md", import.meta.url);
 
 test("each cell of the security matrix links to an existing test, or says why there is none", () => {
   const rows = readFileSync(page, "utf8")

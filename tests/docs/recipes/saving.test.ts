@@ -90,6 +90,8 @@ test("no write is lost or fails in an outage of the database, during which a pro
   await expect
     .poll(() => killed!.evaluate(`carts.getMany(${keys}).then(({ size }) => size)`), polling)
     .toBe(40);
+  // A load that began before its key was written would fail with the database.
+  await Promise.all([killed!, ...others].map(progress));
   await database.kill();
   await progress(killed!);
   await killed!.program.kill();
