@@ -26,7 +26,7 @@ const startLoad = `void (globalThis.load = { errors: [], items: [], isOver: fals
   load.loops = [0, 1, 2, 3].map(async (loop) => {
     for (let i = 0; !load.isOver; i++) {
       const item = process.pid + "-" + loop + "-" + i;
-      await carts.update(${keys}[i % 40], (cart) => ({ items: [...(cart?.items ?? []), item] })).then(
+      await carts.update(${keys}[i % 40], (cart) => ({ ...cart, items: [...(cart?.items ?? []), item] })).then(
         () => console.log("acknowledged", item), (error) => load.errors.push(error.code));
       await new Promise((resolve) => setTimeout(resolve, 10));
     }
@@ -86,12 +86,11 @@ const withoutDelay = guide.replace('delay: "1s"', 'delay: "1h"');
 test("no write is lost or fails in an outage of the database, during which a process is killed and another joins", async (context) => {
   const { database, start, startMany, missing } = await setUp(context);
   const [killed, ...others] = await startMany(4);
+  // A row that lacks columns is loaded again after its save, which the outage would prevent.
+  await database.sql("INSERT INTO carts (id) SELECT generate_series(100, 139)");
+  expect(await killed!.evaluate(`carts.getMany(${keys}).then(({ size }) => size)`)).toBe(40);
   for (const one of [killed!, ...others]) await one.evaluate(startLoad);
-  await expect
-    .poll(() => killed!.evaluate(`carts.getMany(${keys}).then(({ size }) => size)`), polling)
-    .toBe(40);
-  // A load that began before its key was written would fail with the database.
-  await Promise.all([killed!, ...others].map(progress));
+  await progress(killed!);
   await database.kill();
   await progress(killed!);
   await killed!.program.kill();
