@@ -128,6 +128,19 @@ describe("processes", () => {
     expect(heard).toEqual(["10 at 25", "20 at 25", "30 at 30"]);
   });
 
+  test("a throttled process runs for its share of each period, until the limit is lifted", async () => {
+    const sim = new Simulation(1);
+    const node = sim.node("a");
+    const limit = node.throttle(15);
+    let running = 0;
+    for (let atMs = 100; atMs < 1_100; atMs++) sim.schedule(atMs, () => (running += node.isPaused ? 0 : 1));
+    await sim.run(1_100);
+    expect(running).toBe(150);
+    await sim.runUntil(() => node.isPaused, 100);
+    limit.cancel();
+    expect(await sim.runUntil(() => node.isPaused, 1_000)).toBe(false);
+  });
+
   test("a crashed process never runs again, not even its deferred events", async () => {
     const sim = new Simulation(1);
     const node = sim.node("a");

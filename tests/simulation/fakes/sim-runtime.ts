@@ -152,6 +152,30 @@ export class SimNode {
     }
   }
 
+  /**
+   * A CPU limit: the process runs for `runMs` of each period, and is paused for the rest, until the result is cancelled.
+   * Don't combine it with {@link pause}, which the next period would end.
+   */
+  throttle(runMs: number, periodMs = 100): Timer {
+    let timer: Timer;
+    const run = (): void => {
+      this.resume();
+      if (!this.#crashed) timer = this.#sim.schedule(runMs, freeze);
+    };
+    const freeze = (): void => {
+      this.pause();
+      timer = this.#sim.schedule(periodMs - runMs, run);
+    };
+    // Each cgroup has its own phase.
+    timer = this.#sim.schedule(this.runtime.random() * periodMs, freeze);
+    return {
+      cancel: () => {
+        timer.cancel();
+        this.resume();
+      },
+    };
+  }
+
   /** `kill -9`: nothing of this process ever runs again. */
   crash(): void {
     if (this.#crashed) return;
