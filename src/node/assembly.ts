@@ -10,7 +10,7 @@ import { Stores } from "./partition/stores.ts";
 import { closeParts, createParts, type NodeParts } from "./parts.ts";
 import { Persistence } from "./persistence/persistence.ts";
 import { readSavedState } from "./persistence/saved-state.ts";
-import { driftFactor, readLeaseMs } from "./protocol/leases.ts";
+import { leaseExpiryMs } from "./protocol/leases.ts";
 
 /** Throws the same errors as {@link Ring.join}, after closing everything that it opened. */
 export async function assemble(options: CacheNodeOptions): Promise<NodeParts> {
@@ -68,7 +68,7 @@ function advertised({ about, config, isThread, near, scripts }: CacheNodeOptions
   return {
     ...(about ?? thisRelease),
     ...(near && { near }),
-    ...(near && isThread && { lingersMs: Math.ceil(readLeaseMs * driftFactor) }),
+    ...(near && isThread && { lingersMs: Math.ceil(leaseExpiryMs) }),
     ...(scripts && { runsScripts: true }),
     ...(config.role === "member" && { memory: stores.memory.limitBytes }),
   };

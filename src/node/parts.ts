@@ -11,16 +11,20 @@ import { PeerKind } from "../ring/rpc/peer-kinds.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
 import { Namespaces } from "../telemetry/metrics/namespaces.ts";
 import { OperationCounters } from "../telemetry/metrics/operations.ts";
+import { ReaderLease } from "./leases/reader-lease.ts";
+import { Revocations } from "./leases/revocations.ts";
+import { Sponsor } from "./leases/sponsor.ts";
 import { CertificateWatch } from "./measurements/certificate-watch.ts";
 import type { CountedParts } from "./measurements/snapshot.ts";
 import { unsavedOf } from "./measurements/unsaved.ts";
 import { NearReader } from "./near/near-reader.ts";
-import { Readers, type ReadersOptions } from "./near/readers.ts";
+import { ReadHints } from "./near/read-hints.ts";
+import { Readers } from "./near/readers.ts";
 import type { CacheNodeOptions } from "./node-options.ts";
 import { Partitions } from "./partition/partitions.ts";
 import { CacheHost } from "./partition-host/cache-host.ts";
-import { LeaseGrantor } from "./replica-reads/lease-grantor.ts";
 import { ReplicaReader } from "./replica-reads/replica-reader.ts";
+import { RightGrantor } from "./replica-reads/right-grantor.ts";
 import { serveOperations } from "./routing/responders.ts";
 import { Router } from "./routing/router.ts";
 import { OperationTraces } from "./routing/traces.ts";
@@ -36,6 +40,9 @@ export interface NodeParts extends CountedParts {
   readonly watches: Watches;
   readonly maps: RecentMaps;
   readonly reservations: ReservationGrantor;
+  readonly lease: ReaderLease;
+  readonly revocations: Revocations;
+  readonly hints: ReadHints;
 }
 
 /** `base`: the parts that exist first: the ring needs the disk, and the disk needs the stores. */
@@ -50,10 +57,17 @@ export function createParts(
   const counters = options.counts === false ? undefined : new OperationCounters(runtime);
   const traces = spans && new OperationTraces(spans, config.node, config.platform);
   const isEventual = options.near === "eventual";
-  const near = options.near && new NearReader({ ring, runtime, isEventual, isThread });
+  const lease = new ReaderLease(ring, runtime, isThread);
+  const revocations = new Revocations(ring, runtime, new Sponsor(ring, runtime));
+  const hints = new ReadHints(ring, runtime);
+  const near = options.near && new NearReader({ ring, runtime, lease, hints, isEventual });
   const partitions = new Partitions(runtime, config.partitions, near);
-  const context = { ring, runtime, log, partitions, stores, saver: persistence };
-  const readers = new Readers({ ...context, local: near, usage: usageOf(partitions) });
+  const context = { ring, runtime, log, partitions, stores, saver: persistence, lease, revocations, hints };
+  const readers = new Readers({
+    ...context,
+    local: near,
+    cached: (hash) => partitions.remoteReads.cached(hash),
+  });
   const watches = new Watches(ring, runtime, partitions, budget);
   const buffersBytes = budget.sizeBytesMax;
   const saved = persistence?.replicas;
@@ -62,14 +76,25 @@ export function createParts(
   const router = new Router({ ...context, counters, traces, buffersBytes, replicas, windows: host.windows });
   serveOperations(router);
   const reservations = new ReservationGrantor(router);
-  new LeaseGrantor(ring, runtime, partitions);
+  new RightGrantor(ring, runtime, partitions);
   const maps = new RecentMaps(ring);
   const certificates = certificateWatchOf(options);
   const { fileWarnings = () => [], namespaces = new Namespaces() } = options;
   const unsaved = (): readonly UnsavedReport[] =>
     stores.memory.unsavedBytes === 0 ? [] : unsavedOf(partitions, runtime.wallMs());
   const reported = { budget, counters, namespaces, maps, certificates, fileWarnings, unsaved };
-  const parts = { ...base, ...reported, near, partitions, readers, watches, host, router, reservations };
+  const reading = { lease, revocations, hints, near };
+  const parts = {
+    ...base,
+    ...reported,
+    ...reading,
+    partitions,
+    readers,
+    watches,
+    host,
+    router,
+    reservations,
+  };
   connect(parts, options);
   limitBuffers(parts);
   return parts;
@@ -86,14 +111,22 @@ export async function closeParts(parts: NodeParts, runtime: Runtime): Promise<vo
   parts.reservations.close();
   parts.partitions.removeAll(new RingcacheError("CLOSED", "the node was closed", { outcome: "unknown" }));
   parts.host.close();
-  parts.readers.close();
+  parts.readers.reset();
+  parts.revocations.close();
+  parts.hints.close();
   await parts.ring.stop();
   if (saved !== undefined) await keptAlive(runtime, saved);
   parts.partitions.close();
 }
 
 function connect(parts: NodeParts, { log, runtime }: CacheNodeOptions): void {
-  const { host, near, partitions, persistence, readers, ring, router } = parts;
+  const { host, lease, near, partitions, persistence, readers, ring, router } = parts;
+  const revoke = (revoked: readonly number[]): void => {
+    near?.dropPartitions(revoked);
+    router.replicas?.revoke(revoked);
+  };
+  readers.on("revoked", revoke);
+  lease.on("note", (note) => revoke(note.partitions));
   near?.on("used", partitions.markUsed);
   host.on("wake", (partition) => router.room.wake(partition));
   host.on("completed", (sequence, answer) => router.unanswered.completed(sequence, answer));
@@ -112,6 +145,8 @@ function connect(parts: NodeParts, { log, runtime }: CacheNodeOptions): void {
     host.fenced();
     readers.reset();
     near?.reset();
+    router.replicas?.revoke(ring.map.assignments.keys());
+    lease.reset();
   });
   ring.on("lost", (lost) =>
     partitions.lost(lost.filter((one) => ring.nodeForPartition(one) === ring.nodeId)),
@@ -132,13 +167,6 @@ function certificateWatchOf(options: CacheNodeOptions): CertificateWatch {
     log,
     certificates: () => [...(transport.certificates?.() ?? []), ...(coordination.certificates?.() ?? [])],
   });
-}
-
-function usageOf(partitions: Partitions): ReadersOptions["usage"] {
-  return {
-    cached: (hash) => partitions.remoteReads.cached(hash),
-    used: partitions.markUsed,
-  };
 }
 
 function limitBuffers({ budget, ring, router, stores, watches }: NodeParts): void {

@@ -214,6 +214,11 @@ export class Peers implements IncomingOwner {
     this.#noticeSources.push({ kind, take });
   }
 
+  /** Sends the pending notices now, although there is no other message for `peer`. */
+  flushNotices(peer: PeerAddress): void {
+    this.#outgoing.get(keyOf(peer))?.writer?.beforeSend?.();
+  }
+
   handleNotices(kind: number, handler: NoticeHandler): void {
     this.#noticeHandlers.set(kind, handler);
   }

@@ -59,7 +59,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/config": "variables .",
   "src/query-cache": "engine attach install statistics analysis .",
   "src/node":
-    ". measurements persistence backup transactions routing replica-reads partition-host memory watches replication partition near protocol",
+    ". measurements persistence backup transactions routing replica-reads partition-host memory watches replication partition near leases protocol",
   "src/node/partition": ". followers",
   "src/engine": "operations keyspace arguments",
   "src/engine/operations": ". scripts|bitmaps|hyperloglog types",
@@ -410,7 +410,8 @@ const retiredWords =
   /\b(door|(door)?keeper|lineage|receipt|reign|office|standing|sighting|contacts|burial|bur(y|ied|ies)|onlooker|absences|landing|piece|tidier|outlet|patience|defect|planted|near cop(y|ie))s?\b/i;
 /** These have ordinary meanings elsewhere, so they are refused only in the identifiers of the core. */
 const retiredInCore = /\b(table|row|backup(?!s)|fill(?!\()|settled|turn|evidence)s?\b/i;
-const core = /^src\/(ring|node\/(memory|partition|partition-host|replica-reads|replication|routing))\//;
+const core =
+  /^src\/(ring|node\/(leases|memory|partition|partition-host|replica-reads|replication|routing))\//;
 
 /** Released names that contain a retired word, and the files that may use them. */
 const releasedNames: readonly [name: RegExp, files: RegExp][] = [

@@ -5,6 +5,7 @@
  * Without a match there is no write. The reply still waits as a read of the whole partition does, because an entry may be
  * missing only through a write that isn't visible yet.
  */
+
 import { cachedClearName } from "../../storage/cached-clear.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
 import { clearKinds, Invalidation } from "../../storage/invalidations.ts";
@@ -14,6 +15,7 @@ import { At } from "../arguments/fields.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import { atomicBatchCode, Code, type Operation, operation, type Request } from "../keyspace/operation.ts";
 import type { Failure } from "../keyspace/result.ts";
+import { selectorOf } from "../keyspace/selectors.ts";
 import type { Execute } from "./types/strings.ts";
 import { withoutWindow } from "./windows.ts";
 
@@ -123,4 +125,10 @@ function clearCached(space: Keyspace, prefix: Buffer, rule?: number): 1 {
     overflows ? cachedClearName(Buffer.alloc(0), exemptPatterns, rule) : name,
   );
   return 1;
+}
+
+/** The selectors of a write that has no key. Undefined stands for all entries. */
+export function selectorsIn(request: Request): readonly (number | undefined)[] {
+  const operation = invalidationIn(request);
+  return operation?.values.map(({ buffer }) => selectorOf(operation.flags, buffer)) ?? [undefined];
 }

@@ -15,7 +15,7 @@ export class FirstRead implements ReadRules<Negative> {
   readonly eager: number | undefined;
   readonly ifNegative: Negative = negative;
   readonly #scope: Scope<unknown>;
-  readonly #options: LoadOptions;
+  readonly limits: LoadOptions;
   /** The load request, while the owner may have executed it and its reply hasn't been taken. */
   #sent: { readonly read: Operation; readonly terms: LoadTerms } | undefined;
   #loaded: Loaded | undefined;
@@ -24,7 +24,7 @@ export class FirstRead implements ReadRules<Negative> {
     const { eager = scope.defaults?.eager } = options;
     this.eager = eager === 0 ? undefined : eager;
     this.#scope = scope;
-    this.#options = options;
+    this.limits = options;
   }
 
   get #loads(): SharedLoads {
@@ -35,7 +35,7 @@ export class FirstRead implements ReadRules<Negative> {
   send<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined> {
     const scope = this.#scope;
     const { breaker } = scope.host;
-    const { timeout, hardTimeout = scope.defaults?.hardTimeout } = this.#options;
+    const { timeout, hardTimeout = scope.defaults?.hardTimeout } = this.limits;
     const attemptMs =
       timeout === undefined ? breaker.slowMs : Math.min(breaker.slowMs, timeoutMsOf(timeout) / 2);
     const terms = {
@@ -69,4 +69,12 @@ export class FirstRead implements ReadRules<Negative> {
   release(): void {
     if (this.#sent !== undefined) this.#loads.decline(this.#sent.read.keys[0]!.buffer, this.take()!);
   }
+}
+
+/** Whether a first read would only delay the load's fallback. A key that isn't valid is left for the read to report. */
+export function isCircuitOpen({ host, prefix }: Scope<unknown>, key: string): boolean {
+  const { breaker, handle } = host;
+  return (
+    breaker.isProbing && (handle.joining !== undefined || breaker.isOpen(Buffer.from(`${prefix}${key}`)))
+  );
 }

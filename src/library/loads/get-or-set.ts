@@ -5,7 +5,7 @@ import { unlessAborted } from "../options/calls.ts";
 import type { LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type Read, read } from "../requests/reading.ts";
 import type { Scope } from "../requests/scope.ts";
-import { FirstRead } from "./first-read.ts";
+import { FirstRead, isCircuitOpen } from "./first-read.ts";
 import { type Factory, load } from "./key-load.ts";
 
 const noOptions: LoadOptions = {};
@@ -53,7 +53,7 @@ function countHit<V>({ counts }: Scope<V>, value: V | Negative): V | undefined {
 /** Reads the cached value. A synchronous error counts as a miss, and is left for the load to report. */
 function tryHit<V>(scope: Scope<V>, key: string, first: FirstRead): Read<V | Negative> {
   try {
-    if (!scope.host.breaker.isProbing) return read<V, Negative>(scope, key, undefined, first);
+    if (!isCircuitOpen(scope, key)) return read<V, Negative>(scope, key, undefined, first);
     const kept = scope.findNear(key, Detail.value, undefined, first.eager);
     return kept && scope.near!.valueIn<Negative>(kept, negative);
   } catch {

@@ -14,7 +14,7 @@ import {
 } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
 import type { FactoryContext } from "./factory-call.ts";
-import { FirstRead } from "./first-read.ts";
+import { FirstRead, isCircuitOpen } from "./first-read.ts";
 import { KeyLoad } from "./key-load.ts";
 
 export interface ManyContext<V> {
@@ -137,12 +137,12 @@ export async function getOrSetMany<V>(
   requireFunction(factory, "factory");
   checkLoad(options, "getOrSetMany");
   const rules = loadRulesOf(options, scope.defaults);
-  const { breaker, runtime } = scope.host;
+  const { runtime } = scope.host;
   scope.put(rules.entry, "getOrSetMany");
   const results = new Results<V>();
   await inChunks(new Set(keys), { signal: options.signal }, async (part) => {
     const askedAtMs = runtime.monotonicMs();
-    const readKeys = rules.forceFresh || breaker.isProbing ? [] : part;
+    const readKeys = rules.forceFresh ? [] : part.filter((key) => !isCircuitOpen(scope, key));
     const reads = new Map(readKeys.map((key) => [key, new FirstRead(scope, options)]));
     const found = await readMany<V, Negative>(scope, readKeys, undefined, reads);
     scope.counts.hits += found.size;

@@ -1,8 +1,9 @@
 /** Tracks near-cache entries for a node on the application's thread, by asking its `NearReader`. */
 import type { Runtime } from "../../base/runtime.ts";
 import { selectorsOf } from "../../engine/keyspace/selectors.ts";
-import type { EntryValidity, NearReader, Source } from "../../node/near/near-reader.ts";
+import type { EntryValidity, NearReader } from "../../node/near/near-reader.ts";
 import { hashInPlace, trackedBucketsMax } from "../../node/near/near-wire.ts";
+import type { Source } from "../../node/near/owner-session.ts";
 import { hitReportEveryMs } from "../../node/protocol/leases.ts";
 import type { NearNeighbours } from "../../node/routing/near-neighbours.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "./near-tracker.ts";
@@ -57,7 +58,7 @@ class DirectValidity implements Validity, EntryValidity {
   readonly selectors: readonly number[];
   /** See `NearNeighbours.orderOf`. */
   readonly #order: number;
-  readonly #hash: number | undefined;
+  readonly #hash: number;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -79,13 +80,15 @@ class DirectValidity implements Validity, EntryValidity {
 
   stateAt(nowMs: number): EntryState {
     const { reader, neighbours, pending } = this.#context;
-    if (reader.isValid(this, nowMs)) {
-      const hasPendingWrite =
-        neighbours.hasEarlier(this.partition, this.#order) || pending.mayAffect(this.selectors);
-      return hasPendingWrite ? EntryState.suspended : EntryState.valid;
-    }
-    if (reader.isOverwritten(this)) return EntryState.overwritten;
-    return reader.isInvalidated(this) ? EntryState.dropped : EntryState.suspended;
+    if (reader.isInvalidated(this))
+      return reader.isOverwritten(this) ? EntryState.overwritten : EntryState.dropped;
+    if (neighbours.hasEarlier(this.partition, this.#order) || pending.mayAffect(this.selectors))
+      return EntryState.suspended;
+    return nowMs < this.source.leaseEndsAtMs ? EntryState.valid : EntryState.lapsed;
+  }
+
+  whenLeased(): Promise<void> {
+    return this.#context.reader.whenLeased(this.source);
   }
 
   recordHit(nowMs: number): void {
@@ -94,6 +97,6 @@ class DirectValidity implements Validity, EntryValidity {
     source.usedAtMs = nowMs;
     if (nowMs - this.#reportedAtMs < hitReportEveryMs) return;
     this.#reportedAtMs = nowMs;
-    if (this.#hash !== undefined) this.#context.reader.reportHit(source, this.partition, this.#hash);
+    this.#context.reader.reportHit(source, this.partition, this.#hash);
   }
 }

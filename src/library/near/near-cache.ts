@@ -17,9 +17,10 @@ import type { EntryRecord } from "../encoding/entry-record.ts";
 import { requireKey } from "../encoding/keys.ts";
 import { structuredSerializer } from "../encoding/serializers.ts";
 import { freezeAndMeasure } from "../encoding/sharing.ts";
+import { LapsedHits } from "./lapsed-hits.ts";
 import type { NearAdmission } from "./near-admission.ts";
 import { type Content, Detail, type Group, NearEntry, type Registry } from "./near-entry.ts";
-import { EntryState, type NearTracker, type PendingRead } from "./near-tracker.ts";
+import { EntryState, type NearTracker, type PendingRead, type Validity } from "./near-tracker.ts";
 import { ResumeGuard } from "./resume-guard.ts";
 
 /** The overhead of a Buffer with memory of its own. */
@@ -54,6 +55,7 @@ function sizeBytesOf(encoded: Retained): number {
 export class NearCache {
   readonly options: NearCacheOptions;
   readonly resumes: ResumeGuard;
+  readonly lapsedHits: LapsedHits = new LapsedHits();
   readonly #registries = new WeakMap<object, Registry<unknown>>();
   #newest: NearEntry<unknown> | undefined;
   #oldest: NearEntry<unknown> | undefined;
@@ -205,6 +207,15 @@ export class NearValues<V> {
     return entry;
   }
 
+  /** The validity of an entry that {@link find} would return if its lease were renewed. */
+  lapsed(name: string, detail: Detail): Validity | undefined {
+    const entry = this.#group?.entries.get(name);
+    if (entry === undefined || entry.detail < detail || !this.#serves(detail)) return undefined;
+    return entry.validity.stateAt(this.#runtime.monotonicMs()) === EntryState.lapsed
+      ? entry.validity
+      : undefined;
+  }
+
   /** Returns the value, or `ifNegative` for a negative entry. Counts a near hit unless the result is undefined. */
   valueIn<N>(entry: NearEntry<V>, ifNegative: N): V | N | undefined {
     const result = entry.isNegative ? ifNegative : this.#valueOf(entry);
@@ -220,7 +231,8 @@ export class NearValues<V> {
   #miss(entry: NearEntry<V>, state: EntryState, hasExpired: boolean): void {
     if (state === EntryState.overwritten) this.#admission.invalidated(this.#prefix, entry.name, entry.hits);
     else if (hasExpired) this.#admission.ended(entry.askedAtMs);
-    if (hasExpired || state !== EntryState.suspended) this.#near.remove(entry as NearEntry<unknown>);
+    const mayReturn = state === EntryState.suspended || state === EntryState.lapsed;
+    if (hasExpired || !mayReturn) this.#near.remove(entry as NearEntry<unknown>);
   }
 
   /** See `NearTracker.beginRead`. Pass the result to {@link keep} along with the reply. */

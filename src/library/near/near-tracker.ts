@@ -4,12 +4,14 @@ import type { Found } from "../../engine/operations/types/entries.ts";
 export const EntryState = {
   /** The entry equals the owner's value. */
   valid: 0,
-  /** The entry may become valid again: its lease has lapsed, or this process has an unfinished write of its key. */
+  /** The entry may become valid again, but this process has an unfinished write of its key. */
   suspended: 1,
   /** The entry's key, or another key in its bucket, has been written. */
   overwritten: 2,
   /** The entry's partition has been invalidated, or its session has ended. */
   dropped: 3,
+  /** The entry would be valid if its lease were renewed. */
+  lapsed: 4,
 } as const;
 export type EntryState = (typeof EntryState)[keyof typeof EntryState];
 
@@ -20,6 +22,8 @@ export interface Validity {
   stateAt(nowMs: number): EntryState;
   /** Counts a hit and reports it to the owner, which would otherwise evict the most popular keys. */
   recordHit(nowMs: number): void;
+  /** Resolves when an attempt has ended to renew the entry's lease. Never rejects. */
+  whenLeased(): Promise<void>;
 }
 
 /** The state captured before a read is sent, so that invalidations during the read apply to its result. */

@@ -1,7 +1,6 @@
 /** This process's unanswered invalidations. A near-cache hit must not overtake one that may affect its entry. */
 import type { Request } from "../../engine/keyspace/operation.ts";
-import { selectorOf } from "../../engine/keyspace/selectors.ts";
-import { invalidationIn } from "../../engine/operations/invalidate.ts";
+import { selectorsIn } from "../../engine/operations/invalidate.ts";
 
 export class PendingInvalidations {
   /** The number of pending invalidations by selector. The key undefined stands for all entries. */
@@ -9,9 +8,7 @@ export class PendingInvalidations {
 
   /** Counts a write that has no key. Pass 1 before it is sent, and -1 when it has been answered. */
   count(request: Request, change: 1 | -1): void {
-    const operation = invalidationIn(request);
-    const selectors = operation?.values.map(({ buffer }) => selectorOf(operation.flags, buffer));
-    for (const selector of selectors ?? [undefined]) {
+    for (const selector of selectorsIn(request)) {
       const count = (this.#counts.get(selector) ?? 0) + change;
       if (count === 0) this.#counts.delete(selector);
       else this.#counts.set(selector, count);

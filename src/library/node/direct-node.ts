@@ -132,6 +132,7 @@ export class DirectNode implements NodeHandle {
 
   execute(request: Request, done: Done, deadlineMs?: number, isOptional = false): void {
     const node = this.#started?.node;
+    this.near?.lapsedHits.precede(request);
     if (node === undefined)
       this.onceJoined(deadlineMs, done, (leftMs) => this.execute(request, done, leftMs));
     else if (isOptional) node.tryRead(withHolder(request, node.ring.incarnation), done, deadlineMs!);

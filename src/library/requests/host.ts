@@ -143,6 +143,7 @@ export class Host {
 
   /** Holds back later requests for the key until `sent` resolves or rejects. */
   trackPendingWrite(key: Span, sent: Promise<unknown>): void {
+    this.handle.near?.lapsedHits.release(key);
     const name = key.latin1;
     const ended = sent.then(ignored, ignored).then(() => {
       if (this.#compressing.get(name) === ended) this.#compressing.delete(name);
@@ -229,6 +230,7 @@ export class Host {
   }
 
   async #leave(): Promise<void> {
+    this.handle.near?.lapsedHits.release();
     this.stopDeferring();
     for (const queries of this.queryCaches) void queries.close();
     const saving = this.unsaved.stop();

@@ -40,23 +40,32 @@ export interface ReadRules<N> {
   readonly isAlwaysAdmitted?: boolean;
   /** A plain read won't do, because it can't tell a negative or stale entry. */
   readonly needsMetadata?: boolean;
+  /** The limits that {@link send} observes. */
+  readonly limits?: CallOptions;
   /** Replaces `Scope.execute`. */
   send?<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined>;
 }
 
 const noRules: ReadRules<never> = {};
 
-/** Returns the key's value without counting a hit or miss. May throw synchronously. */
+/**
+ * Returns the key's value without counting a hit or miss. May throw synchronously. Here and below, `atMs` is the start of a
+ * read that has waited for a lease.
+ */
 export function read<V, N = never>(
   scope: Scope<V>,
   name: string,
   call: CallOptions | undefined,
   rules: ReadRules<N> = noRules,
+  atMs?: number,
 ): Read<V | N> {
   const { codec, near } = scope;
   const { eager } = rules;
-  const nearEntry = scope.findNear(name, Detail.value, call, eager);
+  const nearEntry = scope.findNear(name, Detail.value, call, eager, atMs);
   if (nearEntry !== undefined) return near!.valueIn(nearEntry, rules.ifNegative);
+  const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.value, call ?? rules.limits) : undefined;
+  if (lapsed !== undefined)
+    return scope.afterRenewal(name, lapsed, (at) => read(scope, name, call, rules, at));
   const isAdmitted = near?.admits(name, Detail.value, rules.isAlwaysAdmitted) === true;
   // Compressed values are transferred compressed, and decompressed in this process.
   if (
@@ -104,9 +113,16 @@ function readWithMetadata<V, N>(
 }
 
 /** See `Cache.has`. May throw synchronously. */
-export function exists<V>(scope: Scope<V>, name: string, call?: CallOptions): boolean | Promise<boolean> {
-  const nearEntry = scope.findNear(name, Detail.existence, call);
+export function exists<V>(
+  scope: Scope<V>,
+  name: string,
+  call?: CallOptions,
+  atMs?: number,
+): boolean | Promise<boolean> {
+  const nearEntry = scope.findNear(name, Detail.existence, call, undefined, atMs);
   if (nearEntry !== undefined) return !nearEntry.isNegative;
+  const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.existence, call) : undefined;
+  if (lapsed !== undefined) return scope.afterRenewal(name, lapsed, (at) => exists(scope, name, call, at));
   const { near } = scope;
   const key = scope.key(name);
   const isAdmitted = near?.admits(name, Detail.existence) === true;
@@ -123,12 +139,20 @@ export function exists<V>(scope: Scope<V>, name: string, call?: CallOptions): bo
 }
 
 /** Returns the entry even if it is stale. Never uses an eventual near cache. May throw synchronously. */
-export function readRecord<V>(scope: Scope<V>, name: string, call?: CallOptions): Read<EntryRecord> {
-  const nearEntry = scope.findNear(name, Detail.record, call);
+export function readRecord<V>(
+  scope: Scope<V>,
+  name: string,
+  call?: CallOptions,
+  atMs?: number,
+): Read<EntryRecord> {
+  const nearEntry = scope.findNear(name, Detail.record, call, undefined, atMs);
   const { codec, host, near } = scope;
   // The monotonic clock, by which near-cache entries expire, may stand still while a machine is suspended.
   if (nearEntry !== undefined && (nearEntry.record?.expiresAt ?? Infinity) > host.runtime.wallMs())
     return nearEntry.record;
+  const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.record, call) : undefined;
+  if (lapsed !== undefined)
+    return scope.afterRenewal(name, lapsed, (at) => readRecord(scope, name, call, at));
   const key = scope.key(name);
   const isAdmitted = near?.admits(name, Detail.record) === true;
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;

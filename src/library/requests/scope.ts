@@ -1,5 +1,6 @@
 /** The context in which a cache or namespace sends requests: its key prefix, codec, defaults and policy. */
 
+import { keptAlive } from "../../base/runtime.ts";
 import {
   Code,
   type Operation,
@@ -19,6 +20,7 @@ import type { Codec, Encoded } from "../encoding/codec.ts";
 import { keyBytes, requireKey } from "../encoding/keys.ts";
 import type { NearValues } from "../near/near-cache.ts";
 import type { Detail, NearEntry } from "../near/near-entry.ts";
+import type { Validity } from "../near/near-tracker.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf } from "../options/calls.ts";
 import { putWith, type SetOptions } from "../options/entry-options.ts";
 import type { DefaultOptions } from "../options/load-options.ts";
@@ -138,13 +140,38 @@ export class Scope<V> {
   }
 
   /** Like {@link NearValues.find}, but validates `call` first, so that a hit throws the same errors as a request. */
-  findNear(key: string, detail: Detail, call?: CallOptions, eager?: number): NearEntry<V> | undefined {
+  findNear(
+    key: string,
+    detail: Detail,
+    call?: CallOptions,
+    eager?: number,
+    atMs?: number,
+  ): NearEntry<V> | undefined {
     if (call !== undefined) {
       requireKey(key);
       if (call.timeout !== undefined) timeoutMsOf(call.timeout);
       throwIfAborted(call.signal);
     }
-    return this.nearFor(key)?.find(key, detail, eager);
+    return this.nearFor(key)?.find(key, detail, eager, atMs);
+  }
+
+  /** The validity of an entry whose read should wait for a renewal. A call with a limit of its own doesn't. */
+  findLapsed(key: string, detail: Detail, call?: CallOptions): Validity | undefined {
+    const hasLimit =
+      call?.timeout !== undefined || call?.signal !== undefined || this.policy.failFast === true;
+    const validity = hasLimit ? undefined : this.near?.lapsed(key, detail);
+    return validity && this.nearFor(key) && validity;
+  }
+
+  /** Calls `read` with the present time when the lease has been renewed. See `LapsedHits`. */
+  afterRenewal<T>(key: string, validity: Validity, read: (atMs: number) => T | Promise<T>): Promise<T> {
+    const { handle, runtime } = this.host;
+    const atMs = runtime.monotonicMs();
+    const span = spanOf(this.key(key));
+    return keptAlive(
+      runtime,
+      handle.near!.lapsedHits.add(span, validity.whenLeased(), () => read(atMs)),
+    );
   }
 
   /**

@@ -31,10 +31,10 @@ test.each([0, -5_000_000, 2 ** 31 - 1_200, 2 ** 32 - 1_200, 2 ** 40])(
     const { publisher, leased, stamp, stateOf } = setUp(aheadMs);
     const source = leased();
     const entry = stamp(source);
-    expect([stateOf(entry, 498), stateOf(entry, 500)]).toEqual([EntryState.valid, EntryState.suspended]);
+    expect([stateOf(entry, 498), stateOf(entry, 500)]).toEqual([EntryState.valid, EntryState.lapsed]);
     source.leaseEndsAtMs += 400;
     publisher.sourceChanged(source);
-    expect([stateOf(entry, 898), stateOf(entry, 900)]).toEqual([EntryState.valid, EntryState.suspended]);
+    expect([stateOf(entry, 898), stateOf(entry, 900)]).toEqual([EntryState.valid, EntryState.lapsed]);
   },
 );
 
@@ -75,5 +75,5 @@ test("a lease that ended a month ago doesn't wrap into the future", () => {
   const source = leased();
   stamp(source);
   runtime.stall(30 * 86_400_000);
-  expect(stateOf(stamp(source))).toBe(EntryState.suspended);
+  expect(stateOf(stamp(source))).toBe(EntryState.lapsed);
 });

@@ -1,12 +1,16 @@
 /** Delays replies until no near cache holds an older value of the keys that they depend on. */
-import type { RingcacheError } from "../../base/errors.ts";
+import { RingcacheError } from "../../base/errors.ts";
 import { detached, type Result } from "../../engine/keyspace/result.ts";
 import { type AwaitedReplica, beginWait, type Listener } from "../protocol/answers.ts";
+
+const abortedMessage = "this node lost the partition before all near caches had dropped the old value";
 
 /** A countdown latch. It opens when each counted reader has dropped its entries or can no longer use them. */
 export class Gate {
   /** The LSN of the earliest write that this gate may hold back. */
   readonly lsn: number;
+  /** It was opened although a reader may still have the old value, because this node has stopped being an owner. */
+  isAborted = false;
   readonly #opened: () => void;
   #readers = 0;
   readonly #waiting: (() => void)[] = [];
@@ -27,14 +31,18 @@ export class Gate {
   }
 
   /** Called when one of those readers no longer has the old value. */
-  leave(): void {
+  leave(isAborted = false): void {
+    this.isAborted ||= isAborted;
     // Not recursive, because each write behind a hung reader may lengthen a chain of dependents.
     const gates: Gate[] = [this];
     for (const gate of gates) {
       if (--gate.#readers > 0) continue;
       gate.#opened();
       for (const go of gate.#waiting.splice(0)) go();
-      for (const dependent of gate.#dependents.splice(0)) gates.push(dependent);
+      for (const dependent of gate.#dependents.splice(0)) {
+        dependent.isAborted ||= gate.isAborted;
+        gates.push(dependent);
+      }
     }
   }
 
@@ -72,7 +80,8 @@ export class GatedListener implements Listener {
   done(number: number, result: Result): void {
     const gate = this.#gates.find(({ isOpen }) => !isOpen);
     if (gate === undefined) {
-      this.#listener.done(number, result);
+      if (!this.#gates.some(({ isAborted }) => isAborted)) this.#listener.done(number, result);
+      else this.failed(number, new RingcacheError("LINK_LOST", abortedMessage, { outcome: "unknown" }));
       return;
     }
     if (!this.#hasWaited) this.waits(number, []);

@@ -76,6 +76,7 @@ export class Introductions {
 
   /** Must be awaited before the member becomes a replica. */
   async introduceAllTo(member: Member): Promise<void> {
+    this.#prune();
     const unintroduced = [...this.#own.values()].filter(({ to }) => !to.has(member.incarnation));
     if (unintroduced.length > 0) await this.#introduce(unintroduced, member);
   }
@@ -90,7 +91,10 @@ export class Introductions {
   known(): PeerAddress[] {
     this.#prune();
     const own = [...this.#own.values()].map(({ client }) => client);
-    return [...new Map([...own, ...this.#others.values()].map((one) => [one.incarnation, one])).values()];
+    // A member that has joined since a client's last request was not introduced to it, unless it became a replica.
+    const registered = this.#ring.clients.filter((client) => aboutOf(client).near !== undefined);
+    const all = [...own, ...this.#others.values(), ...registered];
+    return [...new Map(all.map((one) => [one.incarnation, one])).values()];
   }
 
   async #introduce(unintroduced: readonly Introduced[], member: Member): Promise<void> {

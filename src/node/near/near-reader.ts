@@ -2,66 +2,25 @@
  * The reader's side of the near-cache protocol. It decides which of this node's near-cache entries are valid,
  * for both remote and local partitions.
  *
- * An entry is valid while the lease from its owner lasts and no invalidation that may cover it has arrived
- * since it was requested. It therefore doesn't matter whether the reply or the invalidation arrives first.
+ * An entry is valid while this node's lease lasts, its session with the owner is confirmed, and no invalidation that may
+ * cover it has arrived since it was requested. It therefore doesn't matter whether the reply or the invalidation arrives
+ * first.
  */
 
 import { EventEmitter } from "node:events";
-import { microtask, type Runtime, type Timer, untilNext, wakeEveryMs } from "../../base/runtime.ts";
-import type { PeerAddress } from "../../peers/messages.ts";
-import type { Peers } from "../../peers/peers.ts";
-import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
+import { microtask, type Runtime, type Timer } from "../../base/runtime.ts";
+import { isListedAlive, memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
-import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
-import type { Hint } from "../protocol/hint-wire.ts";
-import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
-import {
-  allBuckets,
-  decodeRenewal,
-  encodeRelease,
-  encodeRenewRequest,
-  Renewal,
-  splitBucketId,
-  trackedBucketsMax,
-} from "./near-wire.ts";
+import type { Ring } from "../../ring/ring.ts";
+import type { ReaderLease } from "../leases/reader-lease.ts";
+import { readLeaseMs } from "../protocol/leases.ts";
+import { allBuckets, splitBucketId, trackedBucketsMax } from "./near-wire.ts";
+import { newSession, OwnerSession, Source } from "./owner-session.ts";
+import type { ReadHints } from "./read-hints.ts";
 import type { LocalReader } from "./readers.ts";
 
-/** The lease from an owner is no longer renewed once none of its entries has been read for this long. */
+/** The session with an owner ends once none of its entries has been read for this long. */
 const idleMs = 60_000;
-const never = Number.NEGATIVE_INFINITY;
-/** Renewals follow the round of peer heartbeats, which would ping every member that has a call pending. */
-const renewalOffsetMs = 2;
-/** Per renewal. Further hits are not reported. */
-const hintsMax = 32_768;
-
-/** A reader's session with one owner. */
-export class Source {
-  /** Identifies the reader to the owner. Unused if a local replica tracks the entries. */
-  readonly session: number;
-  /** Undefined if this node is the owner. */
-  readonly owner: PeerAddress | undefined;
-  /** On the monotonic clock. The lease counts from before it was requested. */
-  leaseEndsAtMs = never;
-  /** When the last renewal was requested. */
-  askedAtMs = never;
-  isNew = true;
-  /** If true, the session's entries are permanently invalid. */
-  isOver = false;
-  usedAtMs: number;
-  /** The hits that have not been reported yet. */
-  readonly hints: Hint[] = [];
-
-  constructor(session: number, owner: PeerAddress | undefined, nowMs: number) {
-    this.session = session;
-    this.owner = owner;
-    this.usedAtMs = nowMs;
-  }
-
-  end(): void {
-    this.isOver = true;
-    this.leaseEndsAtMs = never;
-  }
-}
 
 /** The metadata that determines whether a near-cache entry is valid. */
 export interface EntryValidity {
@@ -74,17 +33,11 @@ export interface EntryValidity {
 }
 
 export interface NearReaderOptions {
-  readonly ring: {
-    readonly peers: Peers;
-    readonly nodeId: string;
-    readonly map: PartitionMap;
-    readonly leaseLeftMs: number;
-    readonly config: { readonly partitions: number };
-  };
+  readonly ring: Ring;
   readonly runtime: Runtime;
+  readonly lease: ReaderLease;
+  readonly hints: ReadHints;
   readonly isEventual: boolean;
-  /** The entries are on another thread, which learns of their validity through {@link NearReader.observer}. */
-  readonly isThread: boolean;
 }
 
 /** Is told of every change to the validity of entries, before an owner is. */
@@ -117,7 +70,7 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
   readonly ownSession: number;
   readonly #options: NearReaderOptions;
   /** By incarnation. */
-  readonly #sources = new Map<string, Source>();
+  readonly #sources = new Map<string, OwnerSession>();
   #own: Source;
   /** A logical clock that advances with every invalidation. */
   #now = 1;
@@ -139,7 +92,15 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
     const { ring, runtime } = options;
     this.#partitionsDroppedAt = new Float64Array(ring.config.partitions);
     this.ownSession = newSession(runtime);
-    this.#own = new Source(this.ownSession, undefined, runtime.monotonicMs());
+    this.#own = new Source(this.ownSession, runtime.monotonicMs());
+    options.lease.on("note", ({ sessions }) => {
+      for (const source of this.#sources.values())
+        for (const [session, request] of sessions) if (session === source.session) source.suspend(request);
+    });
+    options.lease.on("changed", () => {
+      for (const source of this.#sources.values()) source.leaseChanged();
+    });
+    ring.on("map", (map, previous) => this.#mapChanged(map, previous));
   }
 
   /** The logical time to store with an entry that is requested now: see {@link EntryValidity}. */
@@ -167,7 +128,7 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
   /** The session with the partition's owner. Undefined while entries from that owner can't be cached. */
   sourceOf(partition: number): Source | undefined {
     if (this.#isClosed) return undefined;
-    const { ring, runtime } = this.#options;
+    const { lease, ring, runtime } = this.#options;
     const owner = ring.map.assignments[partition]?.owner ?? "";
     const nowMs = runtime.monotonicMs();
     this.#timer ??= this.#schedule();
@@ -177,32 +138,24 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
       return this.#own;
     }
     const member = memberOf(ring.map, owner);
-    if (member === undefined) return undefined;
+    if (member?.dead !== "" || !lease.isAvailable) return undefined;
     let source = this.#sources.get(member.incarnation);
-    if (source === undefined) {
-      source = new Source(newSession(runtime), member, nowMs);
+    if (source === undefined || source.isOver) {
+      lease.keep();
+      source = new OwnerSession(this.#options, member, (changed) => this.observer?.sourceChanged(changed));
       this.#sources.set(member.incarnation, source);
-      void this.#renew(source);
     }
     source.usedAtMs = nowMs;
     return source.isNew ? undefined : source;
   }
 
-  /**
-   * Adds a renewal between the periodic ones, in the message of a request that is about to be sent. On a saturated machine, a
-   * renewal may be late or refused, and the misses of a lapsed lease would add to the load.
-   */
-  renewWithRequest(source: Source): void {
-    const ageMs = this.#options.runtime.monotonicMs() - source.askedAtMs;
-    if (source.owner !== undefined && ageMs > wakeEveryMs / 2) void this.#renew(source);
-  }
-
-  /**
-   * Whether the entry equals the owner's value. `nowMs` is the monotonic time of the current tick. An entry
-   * for which {@link isInvalidated} is true never becomes valid again.
-   */
-  isValid(entry: EntryValidity, nowMs: number): boolean {
-    return nowMs < entry.source.leaseEndsAtMs && !this.isInvalidated(entry);
+  /** Resolves when an attempt has ended to extend the source's lease beyond the present time. */
+  async whenLeased(source: Source | undefined): Promise<void> {
+    const { lease, runtime } = this.#options;
+    const nowMs = runtime.monotonicMs();
+    if (source === this.#own) this.#renewOwn(nowMs);
+    else if (source?.isOver === false) await lease.cover(nowMs);
+    if (source instanceof OwnerSession) await source.whenConfirmed();
   }
 
   /** Whether the entry's session has ended, or an invalidation that may cover it has arrived since it was requested. */
@@ -219,10 +172,10 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
     return requestedAt < this.#droppedAt[bucket % trackedBucketsMax]!;
   }
 
-  /** Reports a near-cache hit to the entry's owner: to a remote one with the next renewal. */
+  /** Reports a near-cache hit to the entry's owner. */
   reportHit(source: Source, partition: number, hash: number): void {
     if (source === this.#own) this.emit("used", partition, hash);
-    else if (source.hints.length < hintsMax) source.hints.push({ partition, hash });
+    else this.#options.hints.add(partition, hash);
   }
 
   drop(bucket: number): void {
@@ -252,9 +205,10 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
 
   /** Invalidates all entries, because this incarnation was fenced or is leaving. */
   reset(): void {
-    for (const source of [this.#own, ...this.#sources.values()]) this.#end(source);
+    for (const source of [this.#own, ...this.#sources.values()]) source.end();
+    this.observer?.sourceChanged(this.#own);
     this.#sources.clear();
-    this.#own = new Source(this.ownSession, undefined, this.#options.runtime.monotonicMs());
+    this.#own = new Source(this.ownSession, this.#options.runtime.monotonicMs());
   }
 
   close(): void {
@@ -263,18 +217,22 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
     this.#isClosed = true;
   }
 
-  /** Like {@link close}, and tells the owners, whose writes would otherwise wait for the leases to expire. */
+  /** Like {@link close}, and tells the owners, whose writes would otherwise wait for the lease to expire. */
   release(): void {
-    const { ring } = this.#options;
-    const sources = [...this.#sources.values()];
+    for (const source of this.#sources.values()) source.release();
     this.close();
-    for (const { owner, session } of sources)
-      ring.peers.requestPromise(owner!, PeerKind.near, encodeRelease(session), readLeaseMs).catch(() => {});
   }
 
-  #end(source: Source): void {
-    source.end();
-    this.observer?.sourceChanged(source);
+  /** A sponsor that has joined after a takeover lacks the new owner's note, but is known only from a later map. */
+  #mapChanged(map: PartitionMap, previous: PartitionMap): void {
+    const hasMoved = (partition: number): boolean =>
+      map.assignments[partition]!.since !== previous.assignments[partition]?.since;
+    this.dropPartitions([...map.assignments.keys()].filter(hasMoved));
+    for (const [incarnation, source] of this.#sources) {
+      if (isListedAlive(map, source.owner)) continue;
+      source.end();
+      this.#sources.delete(incarnation);
+    }
   }
 
   #renewOwn(nowMs: number): void {
@@ -282,57 +240,18 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
     this.observer?.sourceChanged(this.#own);
   }
 
-  #untilRenewalMs(): number {
-    const { isThread, runtime } = this.#options;
-    return isThread ? untilNext(runtime, wakeEveryMs, renewalOffsetMs) : renewEveryMs;
-  }
-
   #schedule(): Timer {
-    return this.#options.runtime.after(this.#untilRenewalMs(), () => {
-      this.#timer = undefined;
-      const { ring, runtime } = this.#options;
+    const { lease, runtime } = this.#options;
+    return runtime.after(lease.untilRenewalMs, () => {
       const nowMs = runtime.monotonicMs();
-      const members = new Set(ring.map.members.map(({ incarnation }) => incarnation));
-      for (const [incarnation, source] of [...this.#sources]) {
-        if (!members.has(incarnation) || nowMs - source.usedAtMs > idleMs) {
-          this.#end(source);
-          this.#sources.delete(incarnation);
-        } else void this.#renew(source);
+      for (const [incarnation, source] of this.#sources) {
+        if (nowMs - source.usedAtMs > idleMs) source.release();
+        if (source.isOver) this.#sources.delete(incarnation);
       }
+      if (this.#sources.size > 0) lease.keep();
       this.#renewOwn(nowMs);
-      if (this.#sources.size > 0 || nowMs - this.#own.usedAtMs <= idleMs) this.#timer ??= this.#schedule();
+      const isUsed = this.#sources.size > 0 || nowMs - this.#own.usedAtMs <= idleMs;
+      this.#timer = isUsed ? this.#schedule() : undefined;
     });
   }
-
-  async #renew(source: Source): Promise<void> {
-    const { isEventual, ring, runtime } = this.#options;
-    const { isNew, owner, session, hints } = source;
-    const { incarnation } = owner!;
-    const request = encodeRenewRequest({ session, isNew, isEventual, hints: hints.splice(0) });
-    const askedAtMs = runtime.monotonicMs();
-    source.askedAtMs = askedAtMs;
-    let leaseMs: number;
-    try {
-      leaseMs = decodeRenewal(await ring.peers.requestPromise(owner!, PeerKind.near, request, readLeaseMs));
-    } catch {
-      // The lease expires unless a later attempt succeeds.
-      return;
-    }
-    if (leaseMs === Renewal.unknown) {
-      this.#end(source);
-      if (this.#sources.get(incarnation) === source) this.#sources.delete(incarnation);
-    } else if (leaseMs > 0 && !source.isOver) {
-      source.isNew = false;
-      // Cap it by this node's own lease: after that, the node may be declared dead and get no more
-      // invalidations.
-      const endsAtMs = Math.min(askedAtMs + leaseMs, runtime.monotonicMs() + ring.leaseLeftMs);
-      source.leaseEndsAtMs = Math.max(source.leaseEndsAtMs, endsAtMs);
-      this.observer?.sourceChanged(source);
-    }
-  }
-}
-
-/** A random 48-bit session ID, which makes collisions negligible. */
-export function newSession(runtime: Runtime): number {
-  return runtime.randomBytes(6).readUIntBE(0, 6);
 }

@@ -1,10 +1,11 @@
-/** An owner's state for one near cache: the end of its lease and its unacknowledged invalidations. */
-import { microtask, type Runtime, type Timer, untilCheck } from "../../base/runtime.ts";
-import { driftFactor } from "../protocol/leases.ts";
+/**
+ * An owner's state for one near cache: its unacknowledged invalidations, and whether writes wait for them. A session
+ * needs no renewal. If the reader doesn't answer, a note through its sponsors suspends the session until it is confirmed
+ * again.
+ */
+import { microtask, type Runtime, type Timer } from "../../base/runtime.ts";
+import { noteAfterMs } from "../protocol/leases.ts";
 import type { Gate } from "./gate.ts";
-
-/** A reader that takes longer to acknowledge an invalidation gets no new lease until it does. */
-const confirmMsMax = 50;
 
 /** A partition's view of a reader that caches its entries. */
 export interface ReaderSession {
@@ -25,7 +26,9 @@ export interface RemoteSessionOptions {
   readonly isEventual: boolean;
   /** Sends invalidations to the reader, and resolves when it has acknowledged them. */
   sendInvalidations(buckets: readonly number[]): Promise<unknown>;
-  /** The lease has expired with invalidations unacknowledged. Called once per lease. */
+  /** Resolves when the reader can't use the session without another confirmation, or `isWanted` has become false. */
+  suspend(isWanted: () => boolean): Promise<void>;
+  /** The session was suspended with invalidations unacknowledged. */
   lapsed(): void;
   ended(): void;
 }
@@ -33,7 +36,7 @@ export interface RemoteSessionOptions {
 /** One invalidation message. */
 interface Notice {
   readonly sentAtMs: number;
-  /** Undefined once the writes have been answered, which needs no acknowledgement if the lease has expired. */
+  /** Undefined once the writes have been answered, which needs no acknowledgement if the session is suspended. */
   gates: readonly Gate[] | undefined;
 }
 
@@ -41,44 +44,36 @@ interface Notice {
 export class RemoteSession implements ReaderSession {
   readonly knownTo: ReaderSession["knownTo"] = new Set();
   readonly #options: RemoteSessionOptions;
-  /** When the reader's latest lease has certainly expired, allowing for clock drift. */
-  #leaseEndsAtMs: number;
   #buckets: number[] = [];
   #gates: Gate[] = [];
   /** In the order in which they were sent. */
   readonly #unconfirmed = new Set<Notice>();
   #timer: Timer | undefined;
-  #lapsedAtMs: number | undefined;
+  /** Set from the note until the next confirmation. */
+  #suspension: { isInEffect: boolean } | undefined;
   #hasFailed = false;
   #isOver = false;
 
   constructor(options: RemoteSessionOptions) {
     this.#options = options;
-    this.#leaseEndsAtMs = options.runtime.monotonicMs();
   }
 
   get isOver(): boolean {
     return this.#isOver;
   }
 
-  /** Whether the lease expired more than `forMs` ago. */
-  isIdle(forMs: number): boolean {
-    return this.#options.runtime.monotonicMs() - this.#leaseEndsAtMs > forMs;
-  }
-
-  /** Extends the lease. Returns false if an acknowledgement is overdue. */
-  grant(leaseMs: number): boolean {
-    const nowMs = this.#options.runtime.monotonicMs();
+  /** Whether the reader may use its entries from now on. If so, a suspension ends. */
+  confirm(): boolean {
+    if (this.#hasFailed || this.#untilNoteMs() <= 0) return false;
+    this.#suspension = undefined;
+    this.#watch();
+    // The reader may still have a value whose write was answered. Writes now wait for it again, so its next request can succeed.
     const [oldest] = this.#unconfirmed;
-    if (oldest !== undefined && nowMs - oldest.sentAtMs > confirmMsMax) return false;
-    this.#leaseEndsAtMs = Math.max(this.#leaseEndsAtMs, nowMs + leaseMs * driftFactor);
-    // The reader may still have a value whose write was answered. Writes now wait for it again, so its next renewal can succeed.
     return oldest === undefined || oldest.gates !== undefined;
   }
 
   drop(bucket: number, gate: Gate): void {
-    const { isEventual } = this.#options;
-    if (!isEventual) {
+    if (!this.#options.isEventual) {
       gate.add();
       this.#gates.push(gate);
     }
@@ -86,16 +81,18 @@ export class RemoteSession implements ReaderSession {
     if (this.#buckets.length === 1) microtask(() => this.#send());
   }
 
-  end(): void {
+  /** `isAborted`: the reader may still use its entries, so the waiting replies fail. */
+  end(isAborted = false): void {
     if (this.#isOver) return;
     this.#isOver = true;
+    this.#suspension = undefined;
     this.#timer?.cancel();
     const gates = [...this.#gates, ...[...this.#unconfirmed].flatMap((notice) => notice.gates ?? [])];
     this.#gates = [];
     this.#unconfirmed.clear();
     for (const partition of [...this.knownTo]) partition.forget(this);
     this.#options.ended();
-    for (const gate of gates) gate.leave();
+    for (const gate of gates) gate.leave(isAborted);
   }
 
   /** Sends all invalidations of one tick in one message. */
@@ -107,37 +104,58 @@ export class RemoteSession implements ReaderSession {
     this.#buckets = [];
     this.#gates = [];
     this.#unconfirmed.add(notice);
-    // The invalidation may not have arrived, so the gates stay closed until the lease expires.
+    // The invalidation may not have arrived, so the session ends as soon as it is suspended.
     const failed = (): void => {
       this.#hasFailed = true;
-      this.#timer ??= this.#watch();
+      this.#releaseIfSuspended();
     };
     sendInvalidations(buckets).then(() => this.#confirmed(notice), failed);
-    this.#timer ??= this.#watch();
+    if (this.#suspension?.isInEffect === true) release(notice);
+    else this.#watch();
   }
 
   #confirmed(notice: Notice): void {
-    if (this.#unconfirmed.delete(notice)) release(notice);
+    if (!this.#unconfirmed.delete(notice)) return;
+    if (this.#unconfirmed.size === 0) {
+      this.#timer?.cancel();
+      this.#timer = undefined;
+    }
+    release(notice);
   }
 
-  #watch(): Timer | undefined {
-    if (this.#unconfirmed.size === 0 || this.#isOver) return undefined;
+  #untilNoteMs(): number {
+    const [oldest] = this.#unconfirmed;
+    if (oldest === undefined) return Number.POSITIVE_INFINITY;
+    return oldest.sentAtMs + noteAfterMs - this.#options.runtime.monotonicMs();
+  }
+
+  #watch(): void {
+    if (this.#timer !== undefined || this.#suspension !== undefined || this.#unconfirmed.size === 0) return;
     const { runtime } = this.#options;
-    const leftMs = Math.max(this.#leaseEndsAtMs - runtime.monotonicMs(), 0) + 1;
-    return runtime.after(untilCheck(runtime, leftMs), () => {
+    this.#timer = runtime.after(Math.max(this.#untilNoteMs(), 0) + 1, () => {
       this.#timer = undefined;
-      if (runtime.monotonicMs() < this.#leaseEndsAtMs) this.#timer = this.#watch();
-      else if (this.#unconfirmed.size > 0) this.#lapse();
+      // After a stall of this node, acknowledgements that are ready to be read come first.
+      runtime.soon(() => (this.#untilNoteMs() > 0 ? this.#watch() : void this.#suspend()));
     });
   }
 
+  async #suspend(): Promise<void> {
+    if (this.#suspension !== undefined) return;
+    const suspension = { isInEffect: false };
+    this.#suspension = suspension;
+    await this.#options.suspend(() => this.#suspension === suspension);
+    if (this.#suspension !== suspension) return;
+    suspension.isInEffect = true;
+    if (this.#unconfirmed.size > 0) this.#options.lapsed();
+    this.#releaseIfSuspended();
+  }
+
   /**
-   * Releases the waiting replies. The session ends only if an invalidation has failed: leases also lapse on a saturated
+   * Releases the waiting replies. The session ends only if an invalidation has failed: readers are also late on a saturated
    * machine, where refilling the near cache would add to the load.
    */
-  #lapse(): void {
-    if (this.#lapsedAtMs !== this.#leaseEndsAtMs) this.#options.lapsed();
-    this.#lapsedAtMs = this.#leaseEndsAtMs;
+  #releaseIfSuspended(): void {
+    if (this.#suspension?.isInEffect !== true) return;
     if (this.#hasFailed) this.end();
     else for (const notice of this.#unconfirmed) release(notice);
   }

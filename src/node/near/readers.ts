@@ -1,31 +1,33 @@
 /**
  * The owner's side of the near-cache protocol (Gray and Cheriton, "Leases", SOSP 1989). It prevents stale
- * reads: a reply that depends on a changed entry waits until each reader has dropped the old value or its
- * lease has expired.
+ * reads: a reply that depends on a changed entry waits until each reader has dropped the old value or can't
+ * use it without hearing of the change.
  *
  * A node that becomes owner without a handover doesn't know the partition's readers, so it invalidates the
  * partition in every near cache.
  */
+import { EventEmitter } from "node:events";
 import { RingcacheError } from "../../base/errors.ts";
-import type { Runtime, Timer } from "../../base/runtime.ts";
-import type { IncomingRequest, PeerAddress } from "../../peers/messages.ts";
-import { aboutOf, livingMembers, memberOf } from "../../ring/partition-map/partition-map.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import type { IncomingRequest, PeerAddress, PeerIdentity } from "../../peers/messages.ts";
+import { hasNoAddress } from "../../peers/return-calls.ts";
+import { livingMembers, type Member } from "../../ring/partition-map/partition-map.ts";
+import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { NearReading } from "../../telemetry/metrics/snapshot.ts";
-import { driftFactor, grantableMs, readLeaseMs } from "../protocol/leases.ts";
-import { Introductions, type IntroductionsOptions } from "./introductions.ts";
+import type { Revocations } from "../leases/revocations.ts";
+import { Introductions } from "./introductions.ts";
 import {
   decodeDrops,
   decodeIntroduction,
+  decodeOpenRequest,
   decodeRelease,
-  decodeRenewRequest,
   encodeDrops,
-  encodeRenewal,
   NearMessage,
+  Opened,
+  type OpenRequest,
   placeOf,
-  Renewal,
-  type RenewRequest,
 } from "./near-wire.ts";
 import { PartitionReaders } from "./partition-readers.ts";
 import { type ReaderSession, RemoteSession } from "./reader-session.ts";
@@ -38,7 +40,6 @@ const bitmapsMax = 16_384;
 const sessionsMax = 4_096;
 /** A reader that takes longer loses its session, and all its entries from this owner. Writes wait only for its lease. */
 const acknowledgeMsMax = 5_000;
-const reviewEveryMs = 5_000;
 
 /** This node's own near cache, which also holds entries of partitions that the node owns. */
 export interface LocalReader extends ReaderSession {
@@ -50,40 +51,49 @@ export interface LocalReader extends ReaderSession {
 }
 
 export interface ReadersOptions {
-  readonly ring: IntroductionsOptions & {
-    readonly nodeId: string;
-    /** The time left on this node's own lease, during which no other node can take over its partitions. */
-    readonly leaseLeftMs: number;
-  };
+  readonly ring: Ring;
   readonly runtime: Runtime;
+  readonly revocations: Revocations;
   /** Undefined if this node has no near cache. */
   readonly local?: LocalReader | undefined;
-  /** For the eviction policy: see `RemoteReads`. */
-  readonly usage: {
-    cached(hash: number): void;
-    used(partition: number, hash: number): void;
-  };
+  /** For the eviction policy: see `RemoteReads.cached`. */
+  cached(hash: number): void;
 }
 
-export class Readers {
+export interface ReadersEvents {
+  /** An owner has revoked this node's reads of these partitions. */
+  revoked: [partitions: readonly number[]];
+}
+
+interface OpenSession {
+  readonly reader: Member;
+  readonly session: RemoteSession;
+  /** The number and the sponsors of the last confirmed {@link OpenRequest}. */
+  number: number;
+  sponsors: readonly Member[];
+}
+
+export class Readers extends EventEmitter<ReadersEvents> {
   readonly #options: ReadersOptions;
   readonly introductions: Introductions;
-  readonly #sessions = new Map<number, { readonly of: PeerAddress; readonly session: RemoteSession }>();
-  /** The partitions that this node began to own in this tick. */
-  #begun: { readonly partitions: number[]; readonly invalidated: Promise<void> } | undefined;
+  readonly #sessions = new Map<number, OpenSession>();
+  /** The revocations of this tick, by the reader's incarnation. */
+  readonly #revoked = new Map<string, { readonly partitions: number[]; readonly ended: Promise<void> }>();
   #bitmaps = 0;
   #waits = 0;
   #lost = 0;
-  #review: Timer | undefined;
 
   constructor(options: ReadersOptions) {
+    super();
+    const { ring } = options;
     this.#options = options;
-    this.introductions = new Introductions(options.ring);
-    options.ring.peers.handle(PeerKind.near, (request) => this.#serve(request));
+    this.introductions = new Introductions(ring);
+    ring.relay.handle(PeerKind.near, (request) => this.#serve(request));
+    ring.on("map", () => this.#endDeparted());
+    ring.on("clients", () => this.#endDeparted());
   }
 
   of(partition: number, store: PartitionStore): PartitionReaders {
-    const { usage } = this.#options;
     return new PartitionReaders({
       partition,
       store,
@@ -92,7 +102,7 @@ export class Readers {
       releaseBitmap: () => this.#bitmaps--,
       cached: (session, bucketId, hash) => {
         // This process's own hits are known at once, and are not sent.
-        if (session !== this.#options.local) usage.cached(hash);
+        if (session !== this.#options.local) this.#options.cached(hash);
         return placeOf(bucketId, hash);
       },
       waits: () => this.#waits++,
@@ -100,97 +110,90 @@ export class Readers {
   }
 
   /**
-   * Invalidates a newly owned partition in all near caches, because its readers are unknown. Resolves when
-   * none can serve its entries, which takes at most one near-cache lease. All partitions of a tick share one
-   * message.
+   * Revokes the reads of a newly owned partition on all nodes, because its readers are unknown. Resolves when none can
+   * answer one. That takes one lease if a single node is silent.
    */
-  begin(partition: number): Promise<void> {
-    if (this.#begun === undefined) {
+  async begin(partition: number): Promise<void> {
+    const { local, revocations, ring } = this.#options;
+    local?.dropPartitions([partition]);
+    // Any member may have been a replica until a moment ago.
+    const members = livingMembers(ring.map).filter(({ id }) => id !== ring.nodeId);
+    const revoked = [...members, ...this.introductions.known()].map((one) => this.revoke(one, partition));
+    await Promise.all([...revoked, revocations.oldLeases()]);
+  }
+
+  /** Resolves when the node answers no reads of the partition. All partitions of a tick share one message. */
+  revoke(reader: PeerAddress, partition: number): Promise<void> {
+    const { revocations, runtime } = this.#options;
+    let revoked = this.#revoked.get(reader.incarnation);
+    if (revoked === undefined) {
       const partitions: number[] = [];
-      const invalidated = new Promise<void>((resolve) => {
-        this.#options.runtime.soon(() => {
-          this.#begun = undefined;
-          void this.#dropEverywhere(partitions).then(resolve);
-        });
-      });
-      this.#begun = { partitions, invalidated };
+      const ended = new Promise<void>((resolve) =>
+        runtime.soon(() => {
+          this.#revoked.delete(reader.incarnation);
+          resolve(revocations.revoke(reader, partitions, encodeDrops(NearMessage.revoke, partitions)));
+        }),
+      );
+      revoked = { partitions, ended };
+      this.#revoked.set(reader.incarnation, revoked);
     }
-    this.#begun.partitions.push(partition);
-    return this.#begun.invalidated;
+    revoked.partitions.push(partition);
+    return revoked.ended;
   }
 
   read(): Pick<NearReading, "readers" | "waits" | "lostReaders"> {
     return { readers: this.#sessions.size, waits: this.#waits, lostReaders: this.#lost };
   }
 
-  /** Ends all sessions. Called when this incarnation is dead, which voids the leases that it granted. */
+  /** Ends all sessions, because this incarnation is dead. The next owners revoke the readers' entries. */
   reset(): void {
-    for (const { session } of [...this.#sessions.values()]) session.end();
+    for (const { session } of [...this.#sessions.values()]) session.end(true);
   }
 
-  close(): void {
-    this.#review?.cancel();
-    this.reset();
-  }
-
-  async #dropEverywhere(partitions: readonly number[]): Promise<void> {
-    const { ring, runtime } = this.#options;
-    const { peers, nodeId, map } = ring;
-    this.#options.local?.dropPartitions(partitions);
-    const payload = encodeDrops(NearMessage.ownershipEpoch, partitions);
-    const members = livingMembers(map).filter(({ id }) => id !== nodeId);
-    const readers = members.filter((member) => aboutOf(member).near === "linearizable");
-    const ask = (reader: PeerAddress): Promise<unknown> =>
-      peers.requestPromise(reader, PeerKind.near, payload, readLeaseMs * driftFactor);
-    for (const member of members) if (aboutOf(member).near === "eventual") ask(member).catch(ignored);
-    const asked = [...readers, ...this.introductions.known()].map(ask);
-    // An unreachable reader keeps serving its entries until its lease expires.
-    const leaseMs = readLeaseMs * driftFactor;
-    const isOver = new Promise<void>((resolve) => void runtime.after(leaseMs, resolve));
-    await Promise.race([Promise.all(asked).catch(() => isOver), isOver]);
-  }
-
+  /** Undefined if the session's reader may not cache an entry now. */
   #sessionOf(id: number): ReaderSession | undefined {
-    const { local } = this.#options;
+    const { local, ring } = this.#options;
     if (id === local?.ownSession) return local;
     const found = this.#sessions.get(id);
-    return found !== undefined && this.#isKnown(found.of) ? found.session : undefined;
+    // Without the store lease, the next owner may have sent its revocation already.
+    return found !== undefined && ring.isLeased && this.#isKnown(found.reader) ? found.session : undefined;
   }
 
   #serve(request: IncomingRequest): void {
     const { payload } = request;
     const kind = payload[0];
-    if (kind === NearMessage.renew) {
-      const asked = decodeRenewRequest(payload);
-      request.reply(encodeRenewal(this.#renew(request, asked)));
+    if (kind === NearMessage.open) {
+      request.reply(Uint8Array.of(this.#confirm(request.from, decodeOpenRequest(payload))));
       return;
     }
-    const { local } = this.#options;
-    if (kind === NearMessage.drop) local?.dropBuckets(decodeDrops(payload));
-    else if (kind === NearMessage.ownershipEpoch) local?.dropPartitions(decodeDrops(payload));
+    if (kind === NearMessage.drop) this.#options.local?.dropBuckets(decodeDrops(payload));
+    else if (kind === NearMessage.revoke) this.emit("revoked", decodeDrops(payload));
     else if (kind === NearMessage.introduce) this.introductions.addIntroduced(decodeIntroduction(payload));
     else if (kind === NearMessage.release) this.#sessions.get(decodeRelease(payload))?.session.end();
     else throw new RingcacheError("METHOD_UNKNOWN", `unknown near-cache message type ${kind}`);
     request.reply(nothing);
   }
 
-  #renew({ from }: IncomingRequest, asked: RenewRequest): number {
-    const { ring, usage } = this.#options;
-    for (const { partition, hash } of asked.hints) usage.used(partition, hash);
-    if (!this.#sessions.has(asked.session)) {
-      if (!asked.isNew) return Renewal.unknown;
-      const member = memberOf(ring.map, from.id);
-      const isMember = member?.incarnation === from.incarnation && aboutOf(member).near !== undefined;
-      const reader = isMember ? member : this.introductions.find(from.incarnation);
-      if (reader === undefined || !this.#isKnown(reader) || this.#sessions.size >= sessionsMax) {
-        return Renewal.later;
-      }
-      this.#open(reader, asked);
+  #confirm(from: PeerIdentity, asked: OpenRequest): number {
+    const members = livingMembers(this.#options.ring.map);
+    let open = this.#sessions.get(asked.session);
+    if (open === undefined && !asked.isNew) return Opened.unknown;
+    // A sponsor that is missing from the map later has then certainly departed.
+    const sponsors = members.filter(({ incarnation }) => asked.sponsors.includes(incarnation));
+    if (sponsors.length < asked.sponsors.length) return Opened.later;
+    if (open === undefined) {
+      const reader =
+        members.find(({ incarnation }) => incarnation === from.incarnation) ??
+        this.introductions.find(from.incarnation);
+      if (reader === undefined || this.#sessions.size >= sessionsMax) return Opened.later;
+      // This also starts the introduction of a client.
+      this.#isKnown(reader);
+      open = this.#open(reader, asked);
     }
-    const leaseMs = grantableMs(ring.leaseLeftMs);
-    const { of, session } = this.#sessions.get(asked.session)!;
-    if (leaseMs <= 0 || !this.#isKnown(of) || !session.grant(leaseMs)) return Renewal.later;
-    return leaseMs;
+    if (asked.number <= open.number || !open.session.confirm()) return Opened.later;
+    open.number = asked.number;
+    open.sponsors = sponsors;
+    return Opened.confirmed;
   }
 
   /**
@@ -198,41 +201,39 @@ export class Readers {
    * introduced.
    */
   #isKnown(reader: PeerAddress): boolean {
-    return reader.port !== 0 || this.introductions.isKnown(reader);
+    return !hasNoAddress(reader) || this.introductions.isKnown(reader);
   }
 
-  #open(member: PeerAddress, { session: id, isEventual }: RenewRequest): void {
-    const { ring, runtime } = this.#options;
+  #open(reader: Member, { session: id, isEventual }: OpenRequest): OpenSession {
+    const { revocations, ring, runtime } = this.#options;
     const session = new RemoteSession({
       runtime,
       isEventual,
       sendInvalidations: (buckets) =>
         ring.peers.requestPromise(
-          member,
+          reader,
           PeerKind.near,
           encodeDrops(NearMessage.drop, buckets),
           acknowledgeMsMax,
         ),
+      suspend: (isWanted) =>
+        revocations.note(
+          { reader: reader.incarnation, sessions: [[id, open.number]], partitions: [] },
+          open.sponsors,
+          isWanted,
+        ),
       lapsed: () => this.#lost++,
-      ended: () => {
-        this.#sessions.delete(id);
-      },
+      ended: () => void this.#sessions.delete(id),
     });
-    this.#sessions.set(id, { of: member, session });
-    this.#review ??= this.#scheduleReview();
+    const open: OpenSession = { reader, session, number: 0, sponsors: [] };
+    this.#sessions.set(id, open);
+    return open;
   }
 
-  /** Periodically ends the sessions whose leases expired long ago, since their entries are unusable. */
-  #scheduleReview(): Timer | undefined {
-    if (this.#sessions.size === 0) return undefined;
-    return this.#options.runtime.after(reviewEveryMs, () => {
-      for (const { session } of [...this.#sessions.values()])
-        if (session.isIdle(reviewEveryMs)) session.end();
-      this.#review = this.#scheduleReview();
-    });
+  #endDeparted(): void {
+    for (const { reader, session } of [...this.#sessions.values()])
+      if (this.#options.revocations.hasDeparted(reader)) session.end();
   }
 }
 
 const nothing = Buffer.alloc(0);
-
-function ignored(): void {}

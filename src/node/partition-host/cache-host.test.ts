@@ -7,6 +7,8 @@ import { setOf } from "../../engine/keyspace/operation.ts";
 import { type Assignment, emptyMap, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { silentLog } from "../../telemetry/log.ts";
+import { Revocations } from "../leases/revocations.ts";
+import { Sponsor } from "../leases/sponsor.ts";
 import { Readers } from "../near/readers.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
 import { Partitions } from "../partition/partitions.ts";
@@ -52,18 +54,17 @@ beforeEach(() => {
     holds: () => false,
     departed: () => new Set(),
     backupsChanged: () => {},
+    on: () => {},
   } as unknown as Ring;
+  const revocations = new Revocations(ring, runtime, new Sponsor(ring, runtime));
   options = {
     ring,
     runtime,
     log: silentLog,
     partitions,
     stores: testStores(),
-    readers: new Readers({
-      ring,
-      runtime,
-      usage: { cached() {}, used() {} },
-    }),
+    revocations,
+    readers: new Readers({ ring, runtime, revocations, cached() {} }),
   };
   host = new CacheHost(options);
   host.own(0, becomes({ owner: "a", came: "empty" }));

@@ -6,7 +6,7 @@
 import { EventEmitter } from "node:events";
 import { RingcacheError } from "../../base/errors.ts";
 import { spareMemoryBytes } from "../../base/machine.ts";
-import type { Runtime, Timer } from "../../base/runtime.ts";
+import type { Runtime } from "../../base/runtime.ts";
 import { hasLevel10 } from "../../config/release.ts";
 import type { ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
@@ -28,11 +28,13 @@ import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Log } from "../../telemetry/log.ts";
+import type { Revocations } from "../leases/revocations.ts";
 import { memoryWarnings } from "../memory/memory-warnings.ts";
 import { MemoryPressure } from "../memory/pressure.ts";
 import { ReplicaRoom } from "../memory/replica-room.ts";
 import { ShareWarnings } from "../memory/share-warnings.ts";
 import type { Readers } from "../near/readers.ts";
+import { PendingRevocation } from "../partition/followers/pending-revocation.ts";
 import { ReplicaStream } from "../partition/followers/replica-stream.ts";
 import { OwnedPartition, type OwnerHost } from "../partition/owned-partition.ts";
 import { ancestryOf, discard } from "../partition/partition.ts";
@@ -51,9 +53,6 @@ import type { Watches } from "../watches/watches.ts";
 import { beginLoad, endLoad, hasLoadMarker } from "./load-marker.ts";
 import { WindowHandover } from "./window-handover.ts";
 
-/** Replica drops that wait for a read lease to expire are rechecked at least this often. */
-const dropReviewMs = 50;
-
 export interface CacheHostOptions {
   readonly ring: Ring;
   readonly runtime: Runtime;
@@ -68,6 +67,7 @@ export interface CacheHostOptions {
   readonly saver?: Saver | undefined;
   /** Tracks the near caches that hold entries of this node's partitions. */
   readonly readers: Readers;
+  readonly revocations: Revocations;
   /** The watch feeds of this node's partitions. If absent, the partitions can't be watched. */
   readonly watches?: Pick<Watches, "feeds" | "handover">;
   /** See `ReplicaLinkOptions`. */
@@ -106,7 +106,6 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   readonly #shareWarnings: ShareWarnings;
   readonly #host: OwnerHost;
   #sessions = 0;
-  #dropReview: Timer | undefined;
 
   constructor(options: CacheHostOptions) {
     super();
@@ -309,19 +308,18 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   }
 
   setReplicas(partition: number, term: number, replicas: readonly Member[]): void {
-    const { partitions, runtime } = this.#options;
-    const owned = partitions.find(partition);
+    const owned = this.#options.partitions.find(partition);
     if (owned === undefined) return;
     owned.term = term;
     for (const stream of owned.streams) {
       if (stream.role === "assigned" && !replicas.some((member) => stream.leadsTo(member)))
-        owned.unfollow(stream);
+        this.#drop(owned, stream);
     }
     for (const member of replicas) {
       let stream = owned.streams.find((one) => one.leadsTo(member));
       if (stream === undefined) {
         stream = this.#stream(owned, member);
-        stream.readLease.inherit(runtime.monotonicMs());
+        stream.mayAnswerReads = true;
         void resume(this.#transfer(owned, stream));
       }
       stream.becomeAssigned();
@@ -453,18 +451,6 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     this.emit("wake", partition);
   }
 
-  mayDrop(partition: number, replica: PeerIdentity): boolean {
-    const { partitions, ring, runtime } = this.#options;
-    const stream = partitions.find(partition)?.streams.find((one) => one.leadsTo(replica));
-    const leftMs = stream?.readLease.revoke(runtime.monotonicMs(), ring.map.epoch) ?? 0;
-    if (leftMs === 0) return true;
-    this.#dropReview ??= runtime.after(Math.min(leftMs + 1, dropReviewMs), () => {
-      this.#dropReview = undefined;
-      ring.backupsChanged();
-    });
-    return false;
-  }
-
   /** Whether that replica has reported that it lacks the partition's data. */
   isBroken(partition: number, replica: PeerIdentity): boolean {
     return (
@@ -509,12 +495,27 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   }
 
   close(): void {
-    this.#dropReview?.cancel();
     this.#pressure.close();
     this.#room.close();
     this.#replicas.close();
     for (const link of this.#links.values()) link.close();
     this.#links.clear();
+  }
+
+  /** Ends the replica's reads before any write commits without it. */
+  #drop(owned: OwnedPartition, stream: ReplicaStream): void {
+    const { readers, revocations } = this.#options;
+    if (stream.mayAnswerReads && !revocations.hasDeparted(stream.to)) {
+      const pending = new PendingRevocation();
+      owned.follow(pending);
+      // A replica of 0.9.0 has ended its lease when it has answered its new owner.
+      const oldLeases = stream.state === "probing" ? revocations.oldLeases() : undefined;
+      void Promise.all([readers.revoke(stream.to, owned.partition), oldLeases]).then(() => {
+        owned.unfollow(pending);
+        owned.progressed();
+      });
+    }
+    owned.unfollow(stream);
   }
 
   *#replicasByOwner(): Generator<{ store: PartitionStore; owner: Member | undefined }> {

@@ -36,7 +36,7 @@ import { LoadWaiters } from "./load-waiters.ts";
 import type { Partition } from "./partition.ts";
 import type { RemoteReads } from "./remote-reads.ts";
 import { type SlotLock, SlotLocks } from "./slot-locks.ts";
-import { anyHash, Uncommitted, waitingMax } from "./uncommitted.ts";
+import { markerHash, Uncommitted, waitingMax } from "./uncommitted.ts";
 
 /**
  * If a replica has more unacknowledged bytes than this, a long script waits for its writes, so that it can't
@@ -243,7 +243,14 @@ export class OwnedPartition implements StreamOwner {
   }
 
   #isKeyCommitted(key: Key): boolean {
-    return this.#uncommitted.isEmpty || !this.#uncommitted.has(this.#space.hash(key));
+    if (this.#uncommitted.isEmpty) return true;
+    const hash = this.#space.hash(key);
+    if (this.#uncommitted.has(hash)) return false;
+    if (!this.#uncommitted.has(markerHash)) return true;
+    // An entry that no marker hides is the same with and without it.
+    const { access } = this.data.store;
+    const ref = access.refOf(hash, key);
+    return ref !== 0 && access.verdict(ref) === Verdict.alive;
   }
 
   /** Whether {@link submit} would answer the invalidation at once, and change nothing. */
@@ -723,7 +730,7 @@ export class OwnedPartition implements StreamOwner {
     if (!mustWait) this.#committedLsn = lsn;
     else {
       for (const { key } of write.effects!) {
-        this.#uncommitted.add(lsn, key.length === 0 ? anyHash : this.#space.hash(key));
+        this.#uncommitted.add(lsn, key.length === 0 ? markerHash : this.#space.hash(key));
       }
     }
   }

@@ -7,8 +7,8 @@ import { type Runtime, untilCheck } from "../../base/runtime.ts";
 import type { NearReader } from "../near/near-reader.ts";
 import { hitReportEveryMs } from "../protocol/leases.ts";
 
-/** A key is remembered for one or two of these periods. Reports also wait for the next lease renewal. */
-const periodMs = 2.5 * hitReportEveryMs;
+/** A key is remembered for one or two of these periods. Reports also wait for a message that carries them. */
+const periodMs = 3 * hitReportEveryMs;
 const bits = 2 ** 20;
 /** Each eviction pays for this many skipped entries, so it continues even if all entries are in use. */
 const skipsPerEviction = 3;

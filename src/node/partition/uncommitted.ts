@@ -5,10 +5,10 @@ import { invariant } from "../../base/invariant.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import type { Listener } from "../protocol/answers.ts";
 
-/** A special key hash for a write without a key, which may affect all keys. */
-export const anyHash: number = 2 ** 33;
+/** Takes the place of the key hash for an invalidation's marker, which has no key. */
+export const markerHash: number = 2 ** 33;
 /** Marks a queue item that is not a write, but only a reply that waits for earlier writes. */
-const noHash = -anyHash;
+const noHash = -markerHash;
 
 /** The limit on one partition's replies that wait for its replicas. */
 export const waitingMax = 65_536;
@@ -48,10 +48,10 @@ export class Uncommitted {
   has(hash: number): boolean {
     if (this.waiting > searchedMax) {
       this.#index ??= this.#newIndex();
-      return this.#index.has(hash) || this.#index.has(anyHash);
+      return this.#index.has(hash);
     }
     for (let item = this.#first; item !== undefined; item = item.next) {
-      if (item.hash === hash || item.hash === anyHash) return true;
+      if (item.hash === hash) return true;
     }
     return false;
   }

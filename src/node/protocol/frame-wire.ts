@@ -4,7 +4,8 @@
  *
  *     frame      u48 epoch, u48 oldest (see `RequestHeader`), records
  *     record     u8 {@link Has}, u16 partition, u32 milliseconds left, u48 sequence;
- *                if present: u16 index of the record that it follows, trace context, origin;
+ *                if present: u16 index of the record that it follows, trace context, origin,
+ *                u8 count and i32 selectors;
  *                then an operation, or u8 0, u16 count and the operations of an atomic batch
  *     operation  u8 code, u8 flags, u16 counts of numbers, keys and values; f64 numbers, keys, values
  *     reply      per finished record: u16 index, u8 `AnswerCode`; the result if `found`, else u48 epoch
@@ -12,7 +13,15 @@
  * Keys, values, trace contexts and origins are prefixed with a u16 length.
  */
 
-import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../base/big-endian.ts";
+import {
+  int32At,
+  putUint16,
+  putUint32,
+  putUint48,
+  uint16At,
+  uint32At,
+  uint48At,
+} from "../../base/big-endian.ts";
 import { ownsItsMemory } from "../../base/free-buffer.ts";
 import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
 import {
@@ -35,7 +44,7 @@ export const recordBytesMax: number = 32 * 1024;
 export const resultHeaderBytes = 3;
 export const refusalBytes = 9;
 
-const Has = { after: 1, keepsResult: 2, trace: 4, origin: 8, reservation: 16 } as const;
+const Has = { after: 1, keepsResult: 2, trace: 4, origin: 8, reservation: 16, atReplica: 32 } as const;
 const recordHeaderBytes = 13;
 const operationHeaderBytes = 8;
 /** Room for the predecessor's index, an atomic batch's count, and the lengths of a trace context and an origin. */
@@ -44,7 +53,7 @@ const none: readonly never[] = [];
 
 export type FrameRecord = Pick<
   SentRequest,
-  "request" | "partition" | "sequence" | "trace" | "origin" | "isReserved"
+  "request" | "partition" | "sequence" | "trace" | "origin" | "isReserved" | "atReplica"
 >;
 
 /** An upper bound. */
@@ -75,12 +84,13 @@ export function putRecord(
   after: number | undefined,
   keepsResult: boolean,
 ): number {
-  const { request, trace, origin } = record;
+  const { request, trace, origin, atReplica } = record;
   bytes[from] =
     (after === undefined ? 0 : Has.after) |
     (keepsResult ? Has.keepsResult : 0) |
     (trace === undefined ? 0 : Has.trace) |
     (origin === undefined ? 0 : Has.origin) |
+    (atReplica === undefined ? 0 : Has.atReplica) |
     (record.isReserved === true ? Has.reservation : 0);
   let at = putUint16(bytes, from + 1, record.partition);
   at = putUint32(bytes, at, leftMs);
@@ -88,6 +98,10 @@ export function putRecord(
   if (after !== undefined) at = putUint16(bytes, at, after);
   if (trace !== undefined) at = putSpan(bytes, at, spanOf(trace));
   if (origin !== undefined) at = putSpan(bytes, at, spanOf(Buffer.from(origin, "latin1")));
+  if (atReplica !== undefined) {
+    bytes[at++] = atReplica.length;
+    for (const selector of atReplica) at = putUint32(bytes, at, selector);
+  }
   if (request.code !== atomicBatchCode) return putOperation(bytes, at, request);
   bytes[at] = atomicBatchCode;
   at = putUint16(bytes, at + 1, request.parts.length);
@@ -127,6 +141,7 @@ export class ReceivedRecord implements SentRequest {
   after: number | undefined;
   keepsResult = false;
   isReserved = false;
+  atReplica: readonly number[] | undefined;
 }
 
 /**
@@ -154,6 +169,10 @@ export function decodeFrame(frame: Buffer, records: ReceivedRecord[]): SentReque
     record.after = (has & Has.after) === 0 ? undefined : reader.uint16();
     record.trace = (has & Has.trace) === 0 ? undefined : reader.span(new Span()).buffer;
     record.origin = (has & Has.origin) === 0 ? undefined : reader.span(new Span()).latin1;
+    record.atReplica =
+      (has & Has.atReplica) === 0
+        ? undefined
+        : Array.from({ length: frame[reader.skip(1)]! }, () => int32At(frame, reader.skip(4)));
     record.request = reader.request(record.partition, record.request);
   }
   return records.slice(0, count);

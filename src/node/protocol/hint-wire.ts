@@ -4,11 +4,6 @@
  */
 import { int32At, putUint16, putUint32, uint16At } from "../../base/big-endian.ts";
 
-export interface Hint {
-  readonly partition: number;
-  readonly hash: number;
-}
-
 export const hintBytes = 6;
 
 export function putHint(bytes: Buffer, at: number, partition: number, hash: number): number {

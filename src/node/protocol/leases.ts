@@ -1,18 +1,14 @@
-/** The terms of the leases under which other nodes answer reads: those of near caches and of replicas. */
+/** The terms of the lease under which a node answers reads from its near cache and its replicas. */
 
 /** How long a reader may serve reads locally without renewing its lease. */
 export const readLeaseMs = 500;
-/** A node on its own thread renews its near-cache leases less often, because no application delays its timers. */
+/** A node on its own thread renews its lease less often, because no application delays its timers. */
 export const renewEveryMs = 150;
+/** A reader that hasn't acknowledged a message within this time is sent a note. A CPU limit freezes it for less. */
+export const noteAfterMs = 150;
 /** A near-cache entry's hits are reported to its owner at most this often. */
 export const hitReportEveryMs = 2_000;
-/** The grantor assumes that a lease lasts longer by this factor, because clocks drift apart by less than 2%. */
+/** Other nodes assume that a lease lasts longer by this factor, because clocks drift apart by less than 2%. */
 export const driftFactor = 1.02;
-
-/**
- * The longest lease that an owner may grant now. It must end before the owner's own lease, which has
- * `leaseLeftMs` left.
- */
-export function grantableMs(leaseLeftMs: number): number {
-  return Math.floor(Math.min(leaseLeftMs / driftFactor, readLeaseMs));
-}
+/** After this time, every lease that has been granted so far has ended. */
+export const leaseExpiryMs: number = readLeaseMs * driftFactor;

@@ -108,6 +108,11 @@ export interface SentRequest extends RequestHeader {
   readonly after?: number | undefined;
   /** In a frame: a write on the same key follows, so the result must survive a failover even if nothing changes. */
   readonly keepsResult?: boolean;
+  /**
+   * In a frame: the read is for a replica, because the owner is late. It is refused if the entry has one of these selectors,
+   * which are those of the caller's unanswered invalidations.
+   */
+  readonly atReplica?: readonly number[] | undefined;
 }
 
 const nothing = new Span();

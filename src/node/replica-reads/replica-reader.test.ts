@@ -118,7 +118,7 @@ test("a node that stops reading stops asking for leases", async () => {
   const renewalsInAWhile = async (): Promise<number> => {
     spy.mockClear();
     await new Promise<void>((resolve) => systemRuntime.after(400, resolve));
-    return spy.mock.calls.filter(([, kind]) => kind === PeerKind.readLease).length;
+    return spy.mock.calls.filter(([, kind]) => kind === PeerKind.renewal).length;
   };
   await expect.poll(renewalsInAWhile).toBe(0);
 });

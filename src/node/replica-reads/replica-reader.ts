@@ -1,32 +1,39 @@
-/** Finds the replica that can answer a library read, and keeps its lease renewed for as long as there are reads. */
+/**
+ * Keeps the right to read this node's replicas, so that it has that right when an owner becomes slow. A right lasts until
+ * it is revoked, but is usable only under this node's lease.
+ */
 
-import type { Runtime, Timer } from "../../base/runtime.ts";
+import { type Runtime, type Timer, untilNext, wakeEveryMs } from "../../base/runtime.ts";
 import { Code, type Request } from "../../engine/keyspace/operation.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
+import { type Member, memberOf } from "../../ring/partition-map/partition-map.ts";
 import { tokenBaseOf } from "../../ring/partition-map/tokens.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
-import type { NearReader } from "../near/near-reader.ts";
-import type { Partitions } from "../partition/partitions.ts";
-import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
+import type { ReaderLease } from "../leases/reader-lease.ts";
+import type { Listener } from "../protocol/answers.ts";
 import type { Replicas } from "../replication/replicas.ts";
-import { decodeLeaseReply, decodeWatermarks, encodeLeaseRequest, type ReplicaRef } from "./lease-wire.ts";
-import { ReadHints } from "./read-hints.ts";
-import { type Lessor, ReadLease } from "./read-lease.ts";
+import { ReadableReplica, type ReadableReplicaContext } from "./readable-replica.ts";
+import { decodeRights, decodeWatermarks, encodeReplicaRefs, type ReplicaRef } from "./rights-wire.ts";
 
-export interface ReplicaReaderOptions {
+export interface ReplicaReaderOptions extends Omit<ReadableReplicaContext, "tokenBase"> {
   readonly ring: Ring;
   readonly runtime: Runtime;
-  readonly partitions: Partitions;
-  readonly replicas: Pick<Replicas, "get" | "entries">;
-  readonly near: NearReader | undefined;
-  /** Takes leases only while they save more messages than they cost. Default: after any read. */
+  readonly lease: ReaderLease;
+  readonly replicas: Pick<Replicas, "get">;
+  /** Renews the lease only while that saves more messages than it costs. Default: after any read. */
   readonly isThrifty?: boolean;
 }
 
-/** A thrifty reader renews its leases from an owner after this many reads in one interval. */
-const thriftyReadsMin = 4;
+export interface LateRead extends Pick<Listener, "done"> {
+  refused(): void;
+}
+
+/** A thrifty reader renews the lease after this many reads in one interval. */
+const thriftyReadsMin = 8;
+/** Rights are requested again at this interval, which refreshes the partitions' clocks and repairs lost watermarks. */
+const refreshEveryMs = 3_000;
 
 /** Whether a replica can answer requests of that kind. */
 export function isReplicaRead(request: Request): boolean {
@@ -37,154 +44,165 @@ export function isReplicaRead(request: Request): boolean {
 
 export class ReplicaReader {
   readonly #options: ReplicaReaderOptions;
-  /** By partition. Ended leases stay until the next renewal. */
-  readonly #leases: (ReadLease | undefined)[];
-  /** By incarnation: the owners whose leases are being renewed. */
-  readonly #lessors = new Map<string, Lessor>();
+  /** By partition. */
+  readonly #readable = new Map<number, ReadableReplica>();
+  /** By the incarnation of an owner: the partitions of the unanswered request that haven't been revoked since. */
+  readonly #requested = new Map<string, Set<number>>();
   readonly #readsMin: number;
-  #timer: Timer | undefined;
+  /** The reads since the last review, which is when the lease is renewed. */
+  #reads = 0;
   #reviewedAtMs = 0;
+  #review: Timer | undefined;
+  #refresh: Timer | undefined;
+  #isRefreshSoon = false;
   #isClosed = false;
 
   constructor(options: ReplicaReaderOptions) {
-    const { ring } = options;
+    const { lease, ring } = options;
     this.#options = options;
     this.#readsMin = options.isThrifty === true ? thriftyReadsMin : 1;
-    this.#leases = new Array<undefined>(ring.config.partitions).fill(undefined);
-    ring.peers.sendNotices(PeerKind.readHints, ({ incarnation }) =>
-      this.#lessors.get(incarnation)?.hints.take(),
-    );
     ring.peers.handleNotices(PeerKind.watermarks, (from, payload) => {
       for (const watermark of decodeWatermarks(payload))
-        this.#leaseOf(from, watermark)?.advance(watermark.visible);
+        if (this.#follows(from, watermark))
+          this.#readable.get(watermark.partition)?.advance(watermark.visible);
     });
+    lease.on("changed", () => {
+      for (const { source } of this.#readable.values())
+        if (!source.isOver) source.leaseEndsAtMs = lease.endsAtMs;
+    });
+    // A sponsor that has joined after a drop lacks the owner's note, but is known only from a later map.
+    ring.on("map", () => this.revoke([...this.#readable.keys()].filter((one) => !this.#isListed(one))));
   }
 
-  /** Returns the partition's lease if it is valid. Otherwise requests one, if this node has a replica. */
-  leaseFor(partition: number, nowMs: number): ReadLease | undefined {
-    const lease = this.#leases[partition];
-    if (lease?.isValid(nowMs) === true && this.#options.ring.state === "open") {
-      lease.lessor.reads++;
-      return lease;
-    }
-    const owner = this.#ownerOf(partition);
-    if (owner !== undefined) this.#want(owner);
-    return undefined;
+  /** Whether the cluster's replicas answer reads. */
+  get isOn(): boolean {
+    return this.#options.lease.isAvailable;
   }
 
-  /** The lease that can answer the request in this tick, if any. The request must be an {@link isReplicaRead}. */
-  find(request: Request, partition: number): ReadLease | undefined {
-    if (this.#leases[partition] === undefined && this.#options.replicas.get(partition) === undefined)
-      return undefined;
+  /** The partition's replica if it may be read at `nowMs`. Keeps the lease renewed for as long as there are reads. */
+  leased(partition: number, nowMs: number): ReadableReplica | undefined {
+    const readable = this.#readable.get(partition);
+    if (readable === undefined || readable.source.isOver) return undefined;
+    if (++this.#reads === this.#readsMin && nowMs >= readable.source.leaseEndsAtMs)
+      this.#options.lease.keep();
+    this.#review ??= this.#scheduleReview();
+    return readable.isValid(nowMs) && this.#options.ring.state !== "left" ? readable : undefined;
+  }
+
+  /** The replica that can answer the request in this tick, if any. The request must be an {@link isReplicaRead}. */
+  find(request: Request, partition: number): ReadableReplica | undefined {
+    if (!this.#readable.has(partition)) return undefined;
     const nowMs = this.#options.runtime.monotonicMs();
-    const lease = this.leaseFor(partition, nowMs);
-    return lease?.mayRead(request.keys[0]!, nowMs) === true ? lease : undefined;
+    const readable = this.leased(partition, nowMs);
+    return readable?.mayRead(request.keys[0]!, nowMs) === true ? readable : undefined;
   }
 
-  /** The incarnation that this node's replica of the partition follows; undefined if it has none that could answer reads. */
-  #ownerOf(partition: number): string | undefined {
-    const replica = this.#options.replicas.get(partition);
-    const isUsable = replica?.isComplete === true && replica.from !== "" && replica.born !== undefined;
-    return isUsable && !this.#isClosed ? replica.from : undefined;
+  /**
+   * Answers a read whose owner is late, and first renews a lapsed lease. For `selectors`, see `SentRequest.atReplica`.
+   * Calls `to` exactly once.
+   */
+  read(request: Request, partition: number, selectors: readonly number[], to: LateRead): void {
+    const { lease, runtime } = this.#options;
+    const startMs = runtime.monotonicMs();
+    const key = request.keys[0]!;
+    const answer = (): void => {
+      const readable = this.leased(partition, startMs);
+      if (readable?.mayRead(key, runtime.monotonicMs()) !== true || readable.hasAny(key, selectors))
+        to.refused();
+      else readable.submit(request, to, 0);
+    };
+    // Further reads are likely while the owner is slow.
+    this.#reads += this.#readsMin;
+    if (startMs < lease.endsAtMs || !this.#readable.has(partition)) answer();
+    else void lease.cover(startMs).then(answer);
   }
 
-  /** Ends all leases permanently. Must be called before other nodes may consider this node gone. */
+  /** Ends the rights for these partitions. Only a later request regains one. */
+  revoke(partitions: Iterable<number>): void {
+    for (const partition of partitions) {
+      this.#readable.get(partition)?.close();
+      this.#readable.delete(partition);
+      for (const requested of this.#requested.values()) requested.delete(partition);
+    }
+    if (!this.#isRefreshSoon) this.#scheduleRefresh(true);
+  }
+
+  /** Ends all rights permanently. Must be called before other nodes may consider this node gone. */
   close(): void {
     this.#isClosed = true;
-    this.#timer?.cancel();
-    this.#lessors.clear();
-    for (const lease of this.#leases) if (lease?.replica.reads === lease) lease?.replica.endReads();
-    this.#leases.fill(undefined);
+    this.#review?.cancel();
+    this.#refresh?.cancel();
+    this.revoke([...this.#readable.keys()]);
   }
 
-  #want(incarnation: string): void {
-    const known = this.#lessors.get(incarnation);
-    if (known !== undefined) {
-      known.reads++;
-      return;
-    }
-    const lessor = { incarnation, hints: new ReadHints(), reads: 1 };
-    this.#lessors.set(incarnation, lessor);
-    if (lessor.reads >= this.#readsMin) void this.#renew(lessor);
-    this.#timer ??= this.#schedule();
-  }
-
-  #schedule(): Timer {
-    return this.#options.runtime.after(renewEveryMs, () => {
-      const nowMs = this.#options.runtime.monotonicMs();
-      const holding = new Set<Lessor>();
-      for (const [partition, lease] of this.#leases.entries()) {
-        if (lease === undefined) continue;
-        this.#reportNearHits(lease);
-        if (lease.isValid(nowMs)) holding.add(lease.lessor);
-        if (lease.source.isOver) this.#leases[partition] = undefined;
-      }
-      this.#reviewedAtMs = nowMs;
-      for (const lessor of this.#lessors.values()) {
-        if (lessor.reads >= this.#readsMin) void this.#renew(lessor);
-        else if (lessor.reads > 0) lessor.reads = 0;
-        else if (!holding.has(lessor)) this.#lessors.delete(lessor.incarnation);
-      }
-      this.#timer = this.#lessors.size === 0 ? undefined : this.#schedule();
+  #scheduleReview(): Timer {
+    const { lease, runtime } = this.#options;
+    return runtime.after(lease.untilRenewalMs, () => {
+      for (const { source } of this.#readable.values())
+        if (source.usedAtMs >= this.#reviewedAtMs) this.#reads++;
+      if (this.#reads >= this.#readsMin) lease.keep();
+      this.#reviewedAtMs = runtime.monotonicMs();
+      // Near-cache hits of a replica's entries go on until the lease ends.
+      const isUsed = this.#reads > 0 || this.#reviewedAtMs < lease.endsAtMs;
+      this.#review = isUsed ? this.#scheduleReview() : undefined;
+      this.#reads = 0;
     });
   }
 
-  #reportNearHits({ lessor, source }: ReadLease): void {
-    if (source.isOver) return;
-    if (source.usedAtMs >= this.#reviewedAtMs) lessor.reads++;
-    for (const { partition, hash } of source.hints.splice(0, lessor.hints.room))
-      lessor.hints.add(partition, hash);
+  #scheduleRefresh(isSoon: boolean): void {
+    const { lease, ring, runtime } = this.#options;
+    if (this.#isClosed || ring.isClient || !lease.isAvailable) return;
+    this.#refresh?.cancel();
+    this.#isRefreshSoon = isSoon;
+    this.#refresh = runtime.after(untilNext(runtime, isSoon ? wakeEveryMs : refreshEveryMs), () => {
+      const byOwner = new Map<Member, ReplicaRef[]>();
+      let isIncomplete = false;
+      for (const [partition, { owner: id }] of ring.map.assignments.entries()) {
+        if (!this.#isListed(partition)) continue;
+        const [owner, replica] = [memberOf(ring.map, id), this.#options.replicas.get(partition)];
+        const isDue =
+          this.#readable.get(partition)?.isDue(runtime.monotonicMs() - refreshEveryMs / 2) ?? true;
+        isIncomplete ||= replica?.reads === undefined;
+        if (!isDue || owner === undefined || replica?.from !== owner.incarnation) continue;
+        byOwner.set(owner, [...(byOwner.get(owner) ?? []), { partition, session: replica.session }]);
+      }
+      for (const [owner, held] of byOwner)
+        if (!this.#requested.has(owner.incarnation)) void this.#request(owner, held);
+      this.#scheduleRefresh(isIncomplete);
+    });
   }
 
-  async #renew(lessor: Lessor): Promise<void> {
-    const { replicas, ring, runtime } = this.#options;
-    lessor.reads = 0;
-    const owner = ring.map.members.find(
-      ({ incarnation, dead }) => incarnation === lessor.incarnation && dead === "",
-    );
-    if (owner === undefined) return;
-    const held = [...replicas.entries()]
-      .filter(([partition]) => this.#ownerOf(partition) === owner.incarnation)
-      .map(([partition, { session }]) => ({ partition, session }));
+  async #request(owner: Member, held: readonly ReplicaRef[]): Promise<void> {
+    const { lease, replicas, ring, runtime } = this.#options;
+    const requested = new Set(held.map(({ partition }) => partition));
+    this.#requested.set(owner.incarnation, requested);
     const askedAtMs = runtime.monotonicMs();
-    // Without an answer the leases run out, unless the next attempt succeeds.
-    const reply = await ring.peers
-      .requestPromise(owner, PeerKind.readLease, encodeLeaseRequest(held), readLeaseMs)
-      .catch(() => undefined);
-    if (reply === undefined) return;
-    const { leaseMs, leases } = decodeLeaseReply(reply);
-    // Once its own lease ends, this node may be declared dead, and writes no longer wait for it.
-    const endsAtMs = Math.min(askedAtMs + leaseMs, runtime.monotonicMs() + ring.leaseLeftMs);
-    for (const granted of leases) this.#open(owner, granted)?.renew(granted, askedAtMs, endsAtMs);
-  }
-
-  /** Returns the replica's lease, creating it if necessary. Undefined if the replica is gone. */
-  #open(owner: PeerIdentity, held: ReplicaRef): ReadLease | undefined {
-    const { near, partitions, replicas } = this.#options;
-    const { partition } = held;
-    const replica = replicas.get(partition);
-    if (this.#ownerOf(partition) !== owner.incarnation || replica?.session !== held.session) return undefined;
-    const lessor = this.#lessors.get(owner.incarnation);
-    if (lessor === undefined) return undefined;
-    const known = this.#leaseOf(owner, held);
-    if (known !== undefined) {
-      known.lessor = lessor;
-      return known;
+    const rights = await ring.peers
+      .requestPromise(owner, PeerKind.readRights, encodeReplicaRefs(held), refreshEveryMs)
+      .then(decodeRights, () => []);
+    this.#requested.delete(owner.incarnation);
+    for (const right of this.#isClosed ? [] : rights) {
+      const { partition } = right;
+      if (!requested.has(partition) || !this.#isListed(partition) || !this.#follows(owner, right)) continue;
+      let readable = this.#readable.get(partition);
+      if (readable === undefined || readable.source.isOver) {
+        const context = { ...this.#options, tokenBase: () => tokenBaseOf(ring.map) };
+        readable = new ReadableReplica(partition, replicas.get(partition)!, context);
+        readable.source.leaseEndsAtMs = lease.endsAtMs;
+        this.#readable.set(partition, readable);
+      }
+      readable.refresh(right, askedAtMs);
     }
-    const lease = new ReadLease(partition, replica, lessor, partitions, near, () =>
-      tokenBaseOf(this.#options.ring.map),
-    );
-    replica.reads = lease;
-    this.#leases[partition] = lease;
-    return lease;
   }
 
-  #leaseOf({ incarnation }: PeerIdentity, { partition, session }: ReplicaRef): ReadLease | undefined {
-    const lease = this.#leases[partition];
-    return lease?.source.isOver === false &&
-      lease.replica.from === incarnation &&
-      lease.replica.session === session
-      ? lease
-      : undefined;
+  #isListed(partition: number): boolean {
+    const { map, nodeId } = this.#options.ring;
+    return map.assignments[partition]!.replicas.includes(nodeId);
+  }
+
+  #follows({ incarnation }: PeerIdentity, { partition, session }: ReplicaRef): boolean {
+    const replica = this.#options.replicas.get(partition);
+    const isUsable = replica?.isComplete === true && replica.born !== undefined;
+    return isUsable && replica.from === incarnation && replica.session === session;
   }
 }

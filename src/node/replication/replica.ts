@@ -15,7 +15,7 @@ export interface ReplicaReads {
   written(key: Key, lsn: number, isVisible: boolean): void;
   /** Called after a marker, in the format of `encodeInvalidation`, has been applied. */
   invalidated(marker: Buffer): void;
-  /** The replica is gone, or follows its owner no longer. */
+  /** The replica is gone, or its data has changed other than by a write. */
   end(): void;
 }
 

@@ -489,10 +489,12 @@ export class Replicas {
     const replica = this.#replicas.get(partition);
     if (replica?.isComplete !== true) return Buffer.from([Position.none]);
     if (replica.from === from && replica.session > session) return Buffer.from([Position.stale]);
-    replica.endReads();
+    const born = decodeBorn(body);
+    // Otherwise its reads go on: the new owner commits no write without it either.
+    if (born !== replica.born) replica.endReads();
     if (replica.from !== from) replica.ownerOffsetMs = undefined;
     replica.from = from;
-    replica.born = decodeBorn(body);
+    replica.born = born;
     replica.since = since;
     replica.session = session;
     replica.fixes = [];

@@ -383,7 +383,6 @@ async function attempt({ peers, owned, stream }: TransferOptions): Promise<boole
   };
   const answer = await ask(TransferStage.resume, encodeBorn(data.born ?? since));
   if (stream.hasEnded) return false;
-  if (answer[0] === Position.none || answer[0] === Position.known) stream.readLease.resumed();
   if (answer[0] === Position.none) {
     stream.refused();
     return false;

@@ -57,6 +57,12 @@ export interface FrameContext {
   internalError(thrown: unknown): void;
 }
 
+export interface FrameSender {
+  isSilent: boolean;
+  /** Called before a frame's first result or failure. */
+  answered(): void;
+}
+
 export class Frame implements CallHandler, wire.FrameResults, Pending {
   readonly owner: Member;
   /** False: it has one operation, which is sent as a `command`. */
@@ -70,14 +76,14 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
   readonly #operations: (Sendable | undefined)[] = [];
   #sizeBytes = wire.frameHeaderBytes;
   #repliedAtMs = 0;
-  #onAnswer: (() => void) | undefined;
+  /** Undefined once the frame has had an answer. */
+  #sender: FrameSender | undefined;
 
-  /** `onAnswer` is called before the first result or failure. */
-  constructor(context: FrameContext, owner: Member, isShared: boolean, onAnswer: (() => void) | undefined) {
+  constructor(context: FrameContext, owner: Member, isShared: boolean, sender: FrameSender | undefined) {
     this.#context = context;
     this.owner = owner;
     this.isShared = isShared;
-    this.#onAnswer = onAnswer;
+    this.#sender = sender;
     context.deadlines.add(this);
   }
 
@@ -87,6 +93,11 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
     return (this.#operations as Sendable[]).every(({ isWrite, request }) =>
       isWrite ? ++writes === 1 : isWindowUpdate(request) || mayBlock(request),
     );
+  }
+
+  /** One of its reads has taken too long. */
+  markLate(): void {
+    if (this.#sender !== undefined) this.#sender.isSilent = true;
   }
 
   hasRoom(recordBytes: number): boolean {
@@ -232,8 +243,8 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
 
   #answered(): void {
     this.#repliedAtMs = this.#context.runtime.monotonicMs();
-    this.#onAnswer?.();
-    this.#onAnswer = undefined;
+    this.#sender?.answered();
+    this.#sender = undefined;
   }
 
   /** Makes the frame due with its earliest unanswered operation, if there is one. */

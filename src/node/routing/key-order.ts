@@ -9,6 +9,7 @@
  * later operations of the partition share one queue, which waits for the others to drain.
  */
 import { microtask } from "../../base/runtime.ts";
+import type { Request } from "../../engine/keyspace/operation.ts";
 import type { Span } from "../../storage/span.ts";
 
 /** Identifies a caller whose operations keep their order: the library, or a Redis connection. */
@@ -20,6 +21,7 @@ const queuesPerNode = 65_536;
 const queuesPerPartitionMin = 64;
 
 export interface Ordered {
+  readonly request: Request;
   readonly isWrite: boolean;
   /** The key's {@link hashOf}, or undefined if the operation has no key. */
   readonly hash: number | undefined;
@@ -73,6 +75,14 @@ export class PartitionOrder<T extends Ordered = Ordered> {
   /** Like {@link hasEarlier}, but ignores the writes without a key. */
   hasEarlierOnKey(hash: number): boolean {
     return this.#tails[hash % this.#shared] !== undefined || this.#sharedKeys.has(hash);
+  }
+
+  /** The unfinished operations before this one that may concern its key, the latest first. */
+  *earlier(operation: T): Generator<T> {
+    for (let one = operation.previous; one !== undefined; one = one.previous) yield one;
+    if (operation.queue !== this.#shared) return;
+    for (let one = this.#tails[operation.hash! % this.#shared]; one !== undefined; one = one.previous)
+      yield one;
   }
 
   add(operation: T): void {

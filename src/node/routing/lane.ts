@@ -7,13 +7,15 @@
 
 import type { Member } from "../../ring/partition-map/partition-map.ts";
 import { recordBytesMax } from "../protocol/frame-wire.ts";
-import { Frame, type FrameContext, type Sendable } from "./frame.ts";
+import { Frame, type FrameContext, type FrameSender, type Sendable } from "./frame.ts";
 
 /** While a frame is unanswered the next one grows, for at most this long. An idle link adds no delay. */
 const heldMsMax = 2;
 
-export class Lane {
+export class Lane implements FrameSender {
   readonly owner: Member;
+  /** A frame is late, and none has been answered since. */
+  isSilent = false;
   readonly #context: FrameContext;
   /** The frames that haven't been sent. Only the last one grows. */
   #frames: Frame[] = [];
@@ -44,7 +46,7 @@ export class Lane {
 
   #newFrame(recordBytes: number): Frame {
     const isShared = recordBytes <= recordBytesMax && this.#context.ring.relay.reaches(this.owner);
-    const frame = new Frame(this.#context, this.owner, isShared, isShared ? this.#answered : undefined);
+    const frame = new Frame(this.#context, this.owner, isShared, isShared ? this : undefined);
     this.#frames.push(frame);
     return frame;
   }
@@ -54,10 +56,11 @@ export class Lane {
     this.#flushSoon();
   };
 
-  readonly #answered = (): void => {
+  answered(): void {
+    this.isSilent = false;
     this.#isBusy = false;
     this.#flushSoon();
-  };
+  }
 
   #flushSoon(): void {
     if (this.#isScheduled || this.#frames.length === 0) return;

@@ -44,13 +44,13 @@ export class LocalReads implements Listener {
     const partition = partitionOf(slotOf(key.bytes, 0, key.to), ring.config.partitions);
     const owned = ring.serves(partition) ? partitions.find(partition) : undefined;
     if (router.hasEarlier(partition, key)) return notLocal;
-    const lease = owned === undefined ? router.replicas?.find(this.#get, partition) : undefined;
-    if (lease === undefined && owned?.isClean(key) !== true) return notLocal;
+    const replica = owned === undefined ? router.replicas?.find(this.#get, partition) : undefined;
+    if (replica === undefined && owned?.isClean(key) !== true) return notLocal;
     this.#decode = decode;
     this.#value = notLocal;
     const answer = this.#answer.begin(this.#get, partition, this);
-    if (lease === undefined) owned!.submit(this.#get, answer, 0, runtime.wallMs());
-    else lease.submit(this.#get, answer, 0);
+    if (replica === undefined) owned!.submit(this.#get, answer, 0, runtime.wallMs());
+    else replica.submit(this.#get, answer, 0);
     const value = this.#value;
     this.#decode = undefined;
     this.#value = undefined;

@@ -13,7 +13,7 @@ export class NearNeighbours {
 
   /** Has this node's replica invalidate the key when it is next written. Undefined: only the owner can track it. */
   trackAtReplica(partition: number, key: Buffer, nowMs: number): Tracked | undefined {
-    return this.#router.replicas?.leaseFor(partition, nowMs)?.track(keyOf(key));
+    return this.#router.replicas?.leased(partition, nowMs)?.track(keyOf(key));
   }
 
   /** Identifies the key for {@link hasEarlier}. */

@@ -6,7 +6,8 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
-import { atomicBatchSizeBytesMax, mayChange } from "../../engine/operations/execute.ts";
+import { atomicBatchSizeBytesMax, changesValue, mayChange } from "../../engine/operations/execute.ts";
+import { selectorsIn } from "../../engine/operations/invalidate.ts";
 import { Path } from "../../telemetry/metrics/operations.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
 import { recordBytesMax, recordSizeBytes } from "../protocol/frame-wire.ts";
@@ -14,12 +15,16 @@ import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.t
 import { AnswerCode, requestSizeBytes, resultOf, type WriteAnswer } from "../protocol/wire.ts";
 import type { Answer } from "./client-answer.ts";
 import { callGraceMs, type Frame, type Sendable } from "./frame.ts";
+import type { Hedge, Hedged } from "./hedged-reads.ts";
 import { type Ordered, type PartitionOrder, wake } from "./key-order.ts";
 import type { RoutingContext } from "./routing-context.ts";
+import { UnwantedLoad } from "./unwanted-load.ts";
 import type { Waiter } from "./waiting-room.ts";
 
 /** The delay before retrying an attempt whose failure no newer map explains. */
 const retryMs = 20;
+/** A replica is asked only for a read with at most this many operations, and selectors, before it. */
+const passedMax = 128;
 const refusals: Readonly<Partial<Record<number, RefusalCode>>> = {
   [AnswerCode.full]: "MEMORY_FULL",
   [AnswerCode.exemptFull]: "EXEMPT_FULL",
@@ -31,11 +36,12 @@ const refusals: Readonly<Partial<Record<number, RefusalCode>>> = {
  * - `behind`: it waits for earlier operations on its key.
  * - `waiting`: it is in the waiting room, until its partition can be served.
  * - `framed`: it is in a frame for the owner.
+ * - `hedged`: it waits for a replica, and hasn't been sent to its owner.
  * - `over`: it has ended, or a partition of this node has taken it over.
  */
-type State = "new" | "behind" | "waiting" | "framed" | "over";
+type State = "new" | "behind" | "waiting" | "framed" | "hedged" | "over";
 
-export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
+export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hedged {
   readonly request: Request;
   readonly partition: number;
   readonly isWrite: boolean;
@@ -50,11 +56,15 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
   next: this | undefined;
   place = 0;
   readonly #router: RoutingContext;
-  readonly #client: Answer;
+  #client: Answer;
   readonly #number: number;
   /** Undefined if the operation is unordered. */
-  readonly #order: PartitionOrder | undefined;
-  readonly #mayReadReplica: boolean;
+  #order: PartitionOrder | undefined;
+  #mayReadReplica: boolean;
+  /** Undefined unless a replica may answer in place of a late owner. */
+  #hedge: Hedge | undefined;
+  /** It was sent with a later write of its key, which a replica may have by now. Only the owner keeps its result. */
+  #isOvertaken = false;
   #state: State = "new";
   /** The owner has asked for a message of its own. */
   #isAlone = false;
@@ -137,6 +147,41 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
     if (this.#isHeld && this.#state !== "over") this.done(0, null);
   }
 
+  /** Lets a replica answer if the owner is late. Call it before the first {@link retry}. */
+  hedge(): void {
+    this.#hedge = this.#router.hedges.watch(this, this.deadlineAtMs - this.#client.deadlineMs);
+  }
+
+  passedSelectors(): readonly number[] | undefined {
+    const selectors = new Set<number | undefined>();
+    let count = 0;
+    for (const { hash, request } of this.#order!.earlier(this)) {
+      if (++count > passedMax || (hash === this.hash && changesValue(request))) return undefined;
+      if (hash === undefined) for (const selector of selectorsIn(request)) selectors.add(selector);
+    }
+    const isUnknown = selectors.has(undefined) || selectors.size > passedMax;
+    return isUnknown || this.#isOvertaken ? undefined : ([...selectors] as number[]);
+  }
+
+  answered(result: Result, node: string | undefined): void {
+    const client = this.#client;
+    if (this.#isOvertaken) this.notAnswered();
+    else if (this.isWrite && (this.sequence > 0 || this.frame !== undefined)) {
+      // The load goes on without its caller.
+      this.#client = new UnwantedLoad(this.#router, this.request);
+      this.#mayReadReplica = false;
+      this.#endHedge();
+      this.#order!.remove(this);
+      this.#order = undefined;
+      if (this.isBehind || this.#state === "hedged") this.retry();
+      client.done(this.#number, result, node);
+    } else this.done(0, result, node);
+  }
+
+  notAnswered(): void {
+    if (this.#state === "hedged") this.retry();
+  }
+
   retry(): void {
     if (this.#state === "over") return;
     this.#isHeld = false;
@@ -150,6 +195,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
       : recordSizeBytes(this.request, this.trace, this.#unansweredAs);
     const isChained =
       isFirst || (previous?.chainIndex !== undefined && previous.frame === lane?.frameFor(recordBytes));
+    if (lane?.isSilent === true && this.#asksReplica()) return;
     if (!isChained && this.#order!.hasWrites(this)) this.#fallBehind();
     else if (ring.map.epoch < this.#epoch) this.#wait();
     else if (lane === undefined) this.#submit();
@@ -160,9 +206,32 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
       this.#refuse("OPERATION_TOO_LARGE", ring.nodeId);
     else {
       this.#enter("framed");
+      if (previous !== undefined && changesValue(this.request)) this.#overtake();
       lane.add(this, recordBytes, isChained);
       wake(this.next);
     }
+  }
+
+  /** Asks a replica before the owner, if that is still to be tried. */
+  #asksReplica(): boolean {
+    if (this.#hedge?.isWatched !== true || this.#hedge.hasStarted) return false;
+    this.#enter("hedged");
+    this.#hedge.start();
+    return true;
+  }
+
+  /** This write is sent with the earlier operations on its key. An earlier write has marked those before itself. */
+  #overtake(): void {
+    for (let one = this.previous; one !== undefined; one = one.previous) {
+      if (this.hash !== undefined && one.hash !== this.hash) continue;
+      if (one.#isOvertaken && one.hash === this.hash) return;
+      one.#isOvertaken = true;
+    }
+  }
+
+  #endHedge(nowMs?: number): void {
+    if (this.#hedge !== undefined) this.#router.hedges.ended(this.#hedge, nowMs);
+    this.#hedge = undefined;
   }
 
   /**
@@ -175,10 +244,10 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
     if (this.sequence > 0) return false;
     if (isFirst) {
       // For a new operation, `Router.execute` has just tried the replica.
-      const lease = this.#state === "new" ? undefined : replicas?.find(this.request, this.partition);
-      if (lease === undefined) return false;
+      const replica = this.#state === "new" ? undefined : replicas?.find(this.request, this.partition);
+      if (replica === undefined) return false;
       this.#leave();
-      lease.submit(this.request, this, 0);
+      replica.submit(this.request, this, 0);
       return true;
     }
     // Wait for the earlier operations, or overlapping reads of a popular key would keep forcing each other to
@@ -186,8 +255,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
     // owner.
     const mustGoToOwner =
       this.isBeforeWrite || (this.previous?.frame?.sentAs === "" && !this.previous.isWrite);
-    if (mustGoToOwner || replicas?.leaseFor(this.partition, runtime.monotonicMs()) === undefined)
-      return false;
+    if (mustGoToOwner || replicas?.leased(this.partition, runtime.monotonicMs()) === undefined) return false;
     this.#fallBehind();
     return true;
   }
@@ -336,6 +404,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
 
   #wait(retryInMs?: number): void {
     const { room, runtime } = this.#router;
+    if (this.#asksReplica()) return;
     this.#enter("waiting");
     if (this.#client.isOptional || runtime.monotonicMs() >= this.deadlineAtMs) this.expire();
     else if (!room.enter(this, retryInMs)) this.#overloaded();
@@ -360,6 +429,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
   }
 
   done(_number: number, result: Result, node?: string, nowMs?: number): void {
+    this.#endHedge(nowMs);
     this.#end();
     this.#client.done(this.#number, result, node, nowMs);
   }
@@ -372,6 +442,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
   #leave(): void {
     if (this.#state === "over") return;
     this.#enter("over");
+    this.#endHedge();
     this.#order?.remove(this);
   }
 }

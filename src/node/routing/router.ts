@@ -25,6 +25,7 @@ import { AllPartitions } from "./all-partitions.ts";
 import { type Answer, ClientAnswer } from "./client-answer.ts";
 import { DeadlineExtension } from "./deadline-extension.ts";
 import { Deadlines } from "./deadlines.ts";
+import { HedgedReads } from "./hedged-reads.ts";
 import { type Caller, hashOf, libraryCaller, PartitionOrder, slotHashOf, unordered } from "./key-order.ts";
 import { Lane } from "./lane.ts";
 import { type InvalidationContext, OwnerInvalidations } from "./owner-invalidation.ts";
@@ -55,6 +56,7 @@ export class Router implements InvalidationContext {
   readonly room: WaitingRoom;
   readonly deadlines: Deadlines;
   readonly extension: DeadlineExtension;
+  readonly hedges: HedgedReads = new HedgedReads(this);
   readonly unanswered = new UnansweredWrites();
   readonly invalidations: OwnerInvalidations = new OwnerInvalidations();
   readonly counters: OperationCounters | undefined;
@@ -129,22 +131,34 @@ export class Router implements InvalidationContext {
     // A blocking request is left unordered, because it may be waiting for a later request.
     const isOrdered = caller !== unordered && (key === undefined ? mayChange(request) : !mayBlock(request));
     const owned = this.ring.serves(partition) ? this.partitions.get(partition) : undefined;
-    const mayReadReplica = caller === libraryCaller && isReplicaRead(request);
+    const isLibrary = caller === libraryCaller;
+    const mayReadReplica = isLibrary && isReplicaRead(request);
     const mayBeLocal = owned !== undefined || mayReadReplica;
     const isFirst = mayBeLocal && !(isOrdered && this.hasEarlier(partition, key, caller));
     if (owned !== undefined && isFirst && !owned.locks.blocks(request)) {
       owned.submit(request, client, number, this.runtime.wallMs());
       return;
     }
-    const lease = mayReadReplica && isFirst ? this.replicas?.find(request, partition) : undefined;
-    if (lease !== undefined) {
-      lease.submit(request, client, number);
+    const replica = mayReadReplica && isFirst ? this.replicas?.find(request, partition) : undefined;
+    if (replica !== undefined) {
+      replica.submit(request, client, number);
       return;
     }
     if (isOrdered) this.invalidations.splitOff(partition);
     const order = isOrdered ? this.orderOf(partition) : undefined;
     const hash = order && key && hashOf(key, caller);
-    new RoutedOperation(this, request, partition, client, number, order, hash, mayReadReplica).retry();
+    const operation = new RoutedOperation(
+      this,
+      request,
+      partition,
+      client,
+      number,
+      order,
+      hash,
+      mayReadReplica,
+    );
+    if (isLibrary && isOrdered) operation.hedge();
+    operation.retry();
   }
 
   /** Whether {@link execute} would submit an unordered request in this tick. */
@@ -199,9 +213,15 @@ export class Router implements InvalidationContext {
     return this.#lanesByPartition[partition];
   }
 
+  laneTo(id: string): Lane | undefined {
+    if (this.ring.map !== this.#map) this.#findLanes(this.ring.map);
+    return this.#lanes.get(memberOf(this.ring.map, id)?.incarnation ?? "");
+  }
+
   /** Fails the operations that haven't been sent. */
   close(): void {
     this.replicas?.close();
+    this.hedges.close();
     this.room.close();
     this.deadlines.close();
   }

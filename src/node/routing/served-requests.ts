@@ -22,6 +22,7 @@ import { WarmUp } from "../../storage/warm-up.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
 import { isExemptFull } from "../protocol/refusals.ts";
 import { AnswerCode, requestSizeBytes, type SentRequest } from "../protocol/wire.ts";
+import { isReplicaRead } from "../replica-reads/replica-reader.ts";
 import type { RoutingContext } from "./routing-context.ts";
 import { serveInvalidation } from "./served-invalidation.ts";
 import type { ServerSpan } from "./traces.ts";
@@ -104,14 +105,15 @@ class ServedRequests implements Listener {
    */
   #attempt(i: number, isLeased: boolean, wallMs: number, knownBytes: number): void {
     const { partitions, ring } = this.#router;
-    const { partition, epoch, request, isReserved } = this.#sent[i]!;
+    const { partition, epoch, request, isReserved, atReplica } = this.#sent[i]!;
     const { message } = this.#responder;
     if (partition === everyPartition) {
       this.#submit(i, wallMs);
       return;
     }
     const owned = ring.serves(partition, isLeased) ? partitions.get(partition) : undefined;
-    if (owned === undefined || owned.locks.blocks(request, isReserved)) {
+    if (atReplica !== undefined) this.#readReplica(i, atReplica);
+    else if (owned === undefined || owned.locks.blocks(request, isReserved)) {
       const isElsewhere = !ring.holds(partition) && ring.nodeForPartition(partition) !== ring.nodeId;
       if (isElsewhere && ring.map.epoch >= epoch) this.#refuse(i, AnswerCode.notOwner);
       else this.#wait(i, knownBytes);
@@ -122,6 +124,15 @@ class ServedRequests implements Listener {
       if (message.hasRoom(costBytes)) this.#submit(i, wallMs);
       else this.#wait(i, costBytes, roomMs);
     }
+  }
+
+  #readReplica(i: number, selectors: readonly number[]): void {
+    const { partition, request } = this.#sent[i]!;
+    const refused = (): void => this.#refuse(i, AnswerCode.notOwner);
+    const done = (_: number, result: Result): void => this.done(i, result);
+    // A congested link would only hold the result, and the owner's answer is still to come.
+    if (!this.#responder.message.hasRoom(atomicBatchSizeBytesMax) || !isReplicaRead(request)) refused();
+    else this.#router.replicas!.read(request, partition, selectors, { done, refused });
   }
 
   #wait(i: number, costBytes: number, retryInMs?: number): void {

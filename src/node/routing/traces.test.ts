@@ -33,7 +33,7 @@ beforeAll(async () => {
   const spans = await findSpans(silentLog);
   expect(spans).toBeDefined();
   // Without reads at replicas, every operation on a key of b is routed.
-  const withoutLeases = vi.spyOn(ReplicaReader.prototype, "leaseFor").mockReturnValue(undefined);
+  const withoutLeases = vi.spyOn(ReplicaReader.prototype, "leased").mockReturnValue(undefined);
   stopMocking = () => withoutLeases.mockRestore();
   const store = new MemoryStore(runtime);
   const transport = new MemoryTransport(runtime);

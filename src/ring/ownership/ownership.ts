@@ -293,12 +293,8 @@ export class Ownership {
       const changes: Change[] = [];
       if (assignment.summary !== undefined && reconciliation !== "running")
         changes.push({ partition, since, kind: reconciliation, member: this.#self });
-      for (const member of this.#view.replicasToDrop(ownershipEpoch, assignment)) {
-        // Waiting for a process that has ended would only delay the failover.
-        const hasEnded = member.dead === "gone" || this.#options.crashDetector.isDead(member);
-        if (hasEnded || this.#options.host?.mayDrop?.(partition, member) !== false)
-          changes.push({ partition, since, kind: "drop", member });
-      }
+      for (const member of this.#view.replicasToDrop(ownershipEpoch, assignment))
+        changes.push({ partition, since, kind: "drop", member });
       for (const { state, to } of ownershipEpoch.syncs.values())
         if (state === "synced") changes.push({ partition, since, kind: "add", member: to });
       // The handover comes last, regardless of the target's current health: once sent, it must be repeated

@@ -64,11 +64,6 @@ export interface PartitionHost extends DataSource {
    * if that fails, as when the difference is too large to decode.
    */
   reconcile?(partition: number, summary: string): Promise<boolean>;
-  /**
-   * Whether a drop of that replica may be published on the current map. If not, the host calls
-   * `Ring.backupsChanged` once it may. If absent, drops are always allowed.
-   */
-  mayDrop?(partition: number, replica: PeerIdentity): boolean;
   /** Whether that replica reports that it doesn't have the partition, so that it must be dropped from the map. */
   isBroken(partition: number, replica: PeerIdentity): boolean;
 }

@@ -14,11 +14,12 @@ export const PeerKind = {
   /** A request to a relay, and the request that the relay forwards. */
   relay: 13,
   relayed: 14,
-  near: 15,
+  /** This and `oldReadLease` are sent only by 0.9.0. */
+  oldNear: 15,
   watch: 16,
   records: 17,
   operations: 21,
-  readLease: 22,
+  oldReadLease: 22,
   /** The next two kinds are notices, which get no reply. */
   watermarks: 23,
   readHints: 24,
@@ -32,6 +33,11 @@ export const PeerKind = {
   /** A call to a key's owner. */
   keyedCall: 30,
   reservation: 31,
+  /** The next two kinds go to a reader's sponsor. */
+  renewal: 32,
+  note: 33,
+  near: 34,
+  readRights: 35,
 } as const;
 
 /** Replica syncs, replicated writes and the calls on a key must arrive in the order in which they were sent. */

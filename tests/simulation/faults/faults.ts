@@ -29,6 +29,7 @@ export class Faults {
   readonly #ends = new Set<() => void>();
   readonly #cuts = new Map<string, number>();
   readonly #pauses = new Map<ClusterNode["process"], number>();
+  readonly #throttled = new Set<ClusterNode>();
   readonly #nodesMax: number;
   #serial = 0;
   #done = 0;
@@ -108,6 +109,19 @@ export class Faults {
         return this.#outages.all("power", fault);
       case "pause":
         return this.#one(fault, true, (node) => this.#pause(node));
+      case "pause-pair":
+        return this.#pair(fault, (a, b) =>
+          this.#disturb([[a.id, b.id]], fault, true, () => {
+            const ends = [this.#pause(a), this.#pause(b)];
+            return () => {
+              for (const end of ends) end();
+            };
+          }),
+        );
+      case "throttle":
+        return this.#withNode(fault, (node) => this.#throttle(node, fault));
+      case "throttle-pair":
+        return this.#pair(fault, (a, b) => this.#throttle(a, fault) ?? this.#throttle(b, fault));
       case "cut-store":
         if (isBare && this.#cluster.replicaCount === 0 && forMs > harmlessMsMax) {
           return "writes accepted before the cut is detected would be lost";
@@ -331,6 +345,25 @@ export class Faults {
       this.#pauses.set(process, left);
       if (left === 0) process.resume();
     };
+  }
+
+  /** Like `SimNode.throttle`, but may overlap a pause. */
+  #throttle(node: ClusterNode, { forMs, size, other }: Fault): string | undefined {
+    if (this.#throttled.has(node)) return "it is already throttled";
+    const { sim } = this.#cluster;
+    let resume: (() => void) | undefined;
+    const toggle = (): void => {
+      resume = resume === undefined ? this.#pause(node) : void resume();
+      timer = sim.schedule(resume === undefined ? size : 100 - size, toggle);
+    };
+    let timer = sim.schedule((other + 37 * this.#throttled.size) % 100, toggle);
+    this.#throttled.add(node);
+    this.#until(forMs, () => {
+      this.#throttled.delete(node);
+      timer.cancel();
+      resume?.();
+    });
+    return undefined;
   }
 
   #cut(host: string, others: readonly string[], way: Way): () => void {

@@ -78,6 +78,8 @@ export const everything: RunProfile = {
     restart: 8,
     "restart-all": 0.5,
     pause: 9,
+    "pause-pair": 1,
+    throttle: 3,
     isolate: 5,
     blackout: 4,
     deaf: 2,
@@ -317,6 +319,30 @@ const threadsAndEverything: RunProfile = {
   disks: 0.3,
 };
 
+/** Processes that are throttled or paused, alone and in pairs, during moves, failovers and outages of the store. */
+const slowProcesses: RunProfile = {
+  ...nearCaches,
+  weights: {
+    ...{ throttle: 8, "throttle-pair": 4, pause: 8, "pause-pair": 4 },
+    ...{
+      join: 8,
+      leave: 5,
+      kill: 4,
+      restart: 2,
+      "cut-pair": 2,
+      "cut-store": 2,
+      "store-stop": 1,
+      "store-gap": 1,
+    },
+  },
+  nearCaches: 0.8,
+  bursts: 0.2,
+  extraNodesMin: 2,
+};
+
+/** The same, with each node on a thread of its own. */
+const slowThreads: RunProfile = { ...slowProcesses, threads: true, hooks: 0 };
+
 /** Plans that change while owners still introduce their near-cache clients to new replicas. */
 const replans: RunProfile = {
   ...nearCaches,
@@ -489,6 +515,8 @@ export const profiles = {
   threads,
   deadThreads,
   threadsAndEverything,
+  slowProcesses,
+  slowThreads,
   replans,
   tags,
   returningOwners,

@@ -12,6 +12,9 @@ export const faultKinds = [
   "restart",
   "restart-all",
   "pause",
+  "pause-pair",
+  "throttle",
+  "throttle-pair",
   "isolate",
   "blackout",
   "deaf",
@@ -51,8 +54,8 @@ export interface Fault {
   /** The duration, or the downtime of a restart. 0 for instantaneous faults. */
   readonly forMs: number;
   /**
-   * For a join, the number of nodes. For a slow link, the delay in milliseconds. For a disk failure, 1 if the
-   * node exits. Otherwise 0.
+   * For a join, the number of nodes. For a slow link, the delay in milliseconds. For a CPU limit, the percentage of
+   * time that the process runs. For a disk failure, 1 if the node exits. Otherwise 0.
    */
   readonly size: number;
 }
@@ -112,6 +115,9 @@ function draw(kind: FaultKind, atMs: number, random: Random, profile: Profile): 
     case "slow-link":
     case "slow-node":
       return { ...fault, forMs: random.between(100, 5_000), size: random.integer(1, 100) };
+    case "throttle":
+    case "throttle-pair":
+      return { ...fault, forMs: random.between(500, 8_000), size: random.integer(5, 50) };
     case "store-gap":
     case "store-stop":
       return { ...fault, forMs: random.between(4_000, 9_000) };

@@ -46,9 +46,9 @@ export const readers = {
       becomes: "this.#confirmed(notice);",
     },
   ],
-  /** Near-cache entries stay valid beyond the owner's lease. */
+  /** Near-cache entries stay valid beyond the reader's lease. */
   nearWithoutLease: [
-    { file: "node/near/near-reader.ts", code: "nowMs < entry.source.leaseEndsAtMs", becomes: "true" },
+    { file: "library/near/direct-tracker.ts", code: "nowMs < this.source.leaseEndsAtMs", becomes: "true" },
     { file: "library/thread/application/validity-table.ts", code: "leftMs > 0", becomes: "true" },
   ],
   /** An owner hands a partition over while other nodes have near-cache entries of it. */

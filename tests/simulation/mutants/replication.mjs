@@ -53,16 +53,18 @@ export const replication = {
   /** A replica answers reads after its lease has ended. */
   readWithoutLease: [
     {
-      file: "node/replica-reads/read-lease.ts",
+      file: "node/replica-reads/readable-replica.ts",
       code: "nowMs < this.source.leaseEndsAtMs",
       becomes: "$& || !this.source.isOver",
     },
   ],
-  /** An owner drops a replica whose read lease still runs. */
-  dropWhileLeased: [{ file: "node/partition-host/cache-host.ts", code: "leftMs === 0", becomes: "true" }],
+  /** An owner commits without a dropped replica that may still answer reads. */
+  dropWhileLeased: [
+    { file: "node/partition-host/cache-host.ts", code: "owned.follow(pending);", becomes: "" },
+  ],
   /** A replica shows a write that its owner hasn't declared visible. */
   readDirtyKey: [
-    { file: "node/replica-reads/read-lease.ts", code: "dirtyLsn > this.#visible", becomes: "false" },
+    { file: "node/replica-reads/readable-replica.ts", code: "dirtyLsn > this.#visible", becomes: "false" },
   ],
   /** A replica answers a read although its process has an earlier operation on the key in flight. */
   replicaReadOvertakes: [

@@ -118,7 +118,11 @@ export class ThreadNode implements NodeHandle {
       drainTimeoutMs: 0,
       slowLogThresholdMs: Number.POSITIVE_INFINITY,
     };
-    const tracker = new ThreadTracker(runtime, () => this.#recordUsage());
+    const tracker = new ThreadTracker(
+      runtime,
+      () => this.#recordUsage(),
+      (partition) => this.#link.call("renewLease", partition),
+    );
     const requests = new PendingRequests(runtime, tracker, config.requestDeadlineMs);
     this.#tracker = tracker;
     this.#requests = requests;
@@ -183,6 +187,7 @@ export class ThreadNode implements NodeHandle {
       done(closedError(), null, "");
       return;
     }
+    this.near?.lapsedHits.precede(request);
     this.joining?.start();
     this.#needsMember?.(false);
     this.#recordUsage();

@@ -4,7 +4,7 @@ import type { Request } from "../../../engine/keyspace/operation.ts";
 import { selectorsOf } from "../../../engine/keyspace/selectors.ts";
 import { changesValue } from "../../../engine/operations/execute.ts";
 import { hashInPlace } from "../../../node/near/near-wire.ts";
-import { hitReportEveryMs } from "../../../node/protocol/leases.ts";
+import { hitReportEveryMs, readLeaseMs } from "../../../node/protocol/leases.ts";
 import { hashOf, libraryCaller } from "../../../node/routing/key-order.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import type { ReuseCounts } from "../../near/near-admission.ts";
@@ -29,10 +29,15 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
   readonly pending: PendingInvalidations = new PendingInvalidations();
   readonly #runtime: Runtime;
   readonly onUse: () => void;
-  #hits = { partitions: [] as number[], hashes: [] as (number | undefined)[] };
+  #hits = { partitions: [] as number[], hashes: [] as number[] };
 
-  /** `onUse` is called after each hit. */
-  constructor(runtime: Runtime, onUse: () => void) {
+  readonly #renew: (partition: number) => Promise<void>;
+  /** By partition. */
+  readonly #renewals = new Map<number, { readonly askedAtMs: number; readonly ended: Promise<void> }>();
+
+  /** `onUse` is called after each hit. `renew` asks the node's thread to renew the lease for a partition's entries. */
+  constructor(runtime: Runtime, onUse: () => void, renew: (partition: number) => Promise<void>) {
+    this.#renew = renew;
     this.#runtime = runtime;
     this.onUse = onUse;
   }
@@ -83,12 +88,23 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
     else this.writes[writeSlotOf(request.keys[0]!)]! += change;
   }
 
+  /** Reads share a recent renewal, whose lease will reach beyond their start. */
+  whenLeased(partition: number): Promise<void> {
+    const askedAtMs = this.#runtime.monotonicMs();
+    const running = this.#renewals.get(partition);
+    if (running !== undefined && askedAtMs - running.askedAtMs < readLeaseMs / 4) return running.ended;
+    const forget = (): void => void this.#renewals.delete(partition);
+    const ended = this.#renew(partition).then(forget, forget);
+    this.#renewals.set(partition, { askedAtMs, ended });
+    return ended;
+  }
+
   /** Adds a hit to the next report, and returns false if that is full. */
-  report(partition: number, hash: number | undefined): boolean {
+  report(partition: number, hash: number): boolean {
     if (this.#hits.hashes.length === hitsPerReportMax) return false;
     this.#hits.partitions.push(partition);
     this.#hits.hashes.push(hash);
-    if (hash !== undefined) this.table?.markHit(hash);
+    this.table?.markHit(hash);
     return true;
   }
 
@@ -110,7 +126,7 @@ class StampedValidity implements Validity {
   readonly #bucketGeneration: number;
   readonly #partition: number;
   readonly #partitionGeneration: number;
-  readonly #hash: number | undefined;
+  readonly #hash: number;
   readonly #slot: number;
   readonly selectors: readonly number[];
   readonly #endsAtMs: number;
@@ -120,7 +136,7 @@ class StampedValidity implements Validity {
     tracker: ThreadTracker,
     table: ValidityTable,
     stamp: Stamp,
-    hash: number | undefined,
+    hash: number,
     slot: number,
     selectors: readonly number[],
     askedAtMs: number,
@@ -146,6 +162,10 @@ class StampedValidity implements Validity {
       this.#partitionGeneration,
       nowMs,
     );
+  }
+
+  whenLeased(): Promise<void> {
+    return this.#tracker.whenLeased(this.#partition);
   }
 
   recordHit(nowMs: number): void {

@@ -27,7 +27,7 @@ export class ValidityTable {
     const leftMs = (Atomics.load(cells, leaseEndAt(partition)) - Math.ceil(nowMs)) | 0;
     if (Atomics.load(cells, bucketsAt + bucket) !== bucketGeneration) return EntryState.overwritten;
     if (Atomics.load(cells, generationAt(partition)) !== partitionGeneration) return EntryState.dropped;
-    return leftMs > 0 ? EntryState.valid : EntryState.suspended;
+    return leftMs > 0 ? EntryState.valid : EntryState.lapsed;
   }
 
   /** Flags the key as recently read, so that the node's eviction sees the hit before it is reported. */

@@ -160,6 +160,10 @@ export class NodeServer {
     unsaved: () => this.#handle.unsaved(),
     whenReady: () => this.#handle.whenReady(),
     areMembersDown: (timeoutMs) => this.#handle.areMembersDown(timeoutMs),
+    renewLease: async (partition) => {
+      const { near } = this.#handle.node;
+      await near?.whenLeased(near.sourceOf(partition));
+    },
     logSlow: async (command, key, durationMs) => this.#handle.logSlow(command, key, durationMs),
     nextChanges: (watch, filter) => this.#nextChanges(watch, filter),
     closeWatch: async (watch) => {

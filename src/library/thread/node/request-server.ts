@@ -7,7 +7,8 @@ import type { Result } from "../../../engine/keyspace/result.ts";
 import { changesValue } from "../../../engine/operations/execute.ts";
 import { withStamp } from "../../../engine/operations/types/entries.ts";
 import { hasReader, withFound, withReader } from "../../../engine/operations/types/loads.ts";
-import type { NearReader, Source } from "../../../node/near/near-reader.ts";
+import type { NearReader } from "../../../node/near/near-reader.ts";
+import type { Source } from "../../../node/near/owner-session.ts";
 import type { Done } from "../../../node/protocol/answers.ts";
 import type { DirectNode } from "../../node/direct-node.ts";
 import type { FromNode, Usage } from "../shared/messages.ts";
@@ -81,8 +82,7 @@ export class RequestServer {
     const sources = new Map<number, Source | undefined>();
     for (const [i, partition] of partitions.entries()) {
       if (!sources.has(partition)) sources.set(partition, reader.sourceOf(partition));
-      const [source, hash] = [sources.get(partition), hashes[i]];
-      if (hash === undefined) continue;
+      const [source, hash] = [sources.get(partition), hashes[i]!];
       publisher.hitReported(hash);
       if (source !== undefined) reader.reportHit(source, partition, hash);
     }
@@ -141,7 +141,6 @@ export class RequestServer {
     const source = near?.reader.sourceOf(partition);
     if (near === undefined || source === undefined)
       return [isLoad ? withReader(request) : { ...request, code: Code.find, numbers: [] }, done];
-    near.reader.renewWithRequest(source);
     const requestedAt = near.reader.now;
     const stamp = (found: Result): Result =>
       withStamp(found, (bucket) => near.publisher.stampOf({ source, partition, bucket, requestedAt }));

@@ -1,7 +1,8 @@
 /** Writes the node's invalidations and leases to the shared memory. See `validity-layout.ts`. */
 import type { Runtime } from "../../../base/runtime.ts";
-import type { EntryValidity, NearReader, Source, ValidityObserver } from "../../../node/near/near-reader.ts";
+import type { EntryValidity, NearReader, ValidityObserver } from "../../../node/near/near-reader.ts";
 import { trackedBucketsMax } from "../../../node/near/near-wire.ts";
+import type { Source } from "../../../node/near/owner-session.ts";
 import {
   bucketsAt,
   generationAt,
@@ -48,7 +49,7 @@ export class ValidityPublisher implements ValidityObserver {
     if (this.#sources[partition] !== source) this.#bind(partition, source);
     const bucket = entry.bucket % trackedBucketsMax;
     // The table's lease end may be so old that it has wrapped.
-    this.#publishLease(partition, source);
+    this.#publishLease(partition, this.#leases.get(source)!);
     return [bucket, this.#cells[bucketsAt + bucket]!, partition, this.#cells[generationAt(partition)]!];
   }
 
@@ -77,7 +78,7 @@ export class ValidityPublisher implements ValidityObserver {
     lease.publishedMs = source.leaseEndsAtMs;
     for (const partition of lease.partitions) {
       if (source.isOver) this.partitionDropped(partition);
-      else this.#publishLease(partition, source);
+      else this.#publishLease(partition, lease);
     }
   }
 
@@ -92,8 +93,8 @@ export class ValidityPublisher implements ValidityObserver {
     lease.partitions.add(partition);
   }
 
-  #publishLease(partition: number, { leaseEndsAtMs }: Source): void {
-    const endsAtMs = Math.max(leaseEndsAtMs, this.#runtime.monotonicMs() - stampMsMax);
+  #publishLease(partition: number, { publishedMs }: SourceLease): void {
+    const endsAtMs = Math.max(publishedMs, this.#runtime.monotonicMs() - stampMsMax);
     Atomics.store(this.#cells, leaseEndAt(partition), Math.floor(this.#clock.atMost(endsAtMs)) | 0);
   }
 }

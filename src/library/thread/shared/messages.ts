@@ -22,6 +22,8 @@ export interface NodeCalls {
   whenReady(): Promise<void>;
   unsaved(): Promise<readonly UnsavedReport[]>;
   areMembersDown(timeoutMs: number): Promise<boolean>;
+  /** See `NearReader.whenLeased`. */
+  renewLease(partition: number): Promise<void>;
   logSlow(command: string, key: Uint8Array, durationMs: number): Promise<void>;
   /** Opens the watch if it is new. Resolves with at least one change, or with none once the watch is closed. */
   nextChanges(watch: number, filter: Filter): Promise<readonly Change[]>;
@@ -37,9 +39,9 @@ export interface NodeCalls {
 export interface Usage {
   readonly type: "usage";
   readonly namespaces: readonly NamespaceReading[];
-  /** The near-cache hits since the last report, as parallel arrays. A hash is undefined if the owner sent none. */
+  /** The near-cache hits since the last report, as parallel arrays. */
   readonly partitions: readonly number[];
-  readonly hashes: readonly (number | undefined)[];
+  readonly hashes: readonly number[];
 }
 
 export type ToNode =

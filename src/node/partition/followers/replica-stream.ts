@@ -13,7 +13,6 @@ import { hasDisk } from "../../../ring/partition-map/disks.ts";
 import type { Member } from "../../../ring/partition-map/partition-map.ts";
 import type { OneWrite } from "../../protocol/write-wire.ts";
 import type { Follower } from "./follower.ts";
-import { GrantedReadLease } from "./granted-read-lease.ts";
 
 export type StreamState =
   /** The replica's position is unknown, so no writes are sent. */
@@ -72,7 +71,10 @@ export class ReplicaStream implements WriteStream, Follower {
   readonly session: number;
   readonly to: Member;
   readonly link: StreamLink;
-  readonly readLease = new GrantedReadLease();
+  /** This owner or an earlier one may have given the replica the right to answer reads. No write then commits without it. */
+  mayAnswerReads = false;
+  /** Set when this owner grants that right. Called for a write that the replica may show only after a watermark. */
+  onDirty: ((lsn: number) => void) | undefined;
   readonly #owner: StreamOwner;
   /** The replica has confirmed every write up to this LSN. */
   acked = unknownLsn;
@@ -130,10 +132,9 @@ export class ReplicaStream implements WriteStream, Follower {
     if (this.#sentLsn === unknownLsn || this.#state === "closed") return;
     invariant(lsn === this.#sentLsn + 1, "a replica stream skipped or repeated a write");
     this.#sentLsn = lsn;
-    const servesReads = this.readLease.onDirty !== undefined;
     // A replica with a disk may show a write only after journaling it.
-    const isVisible = servesReads && write.visibleAt === this && !hasDisk(this.to);
-    if (servesReads && !isVisible) this.readLease.dirtied(lsn);
+    const isVisible = this.onDirty !== undefined && write.visibleAt === this && !hasDisk(this.to);
+    if (!isVisible) this.onDirty?.(lsn);
     this.link.add(this, partition, lsn, committedLsn, write, isVisible);
   }
 

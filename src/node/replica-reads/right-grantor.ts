@@ -1,10 +1,10 @@
 /**
- * The owner's side of reads at replicas: it issues read leases, announces watermarks, and learns which keys
+ * The owner's side of reads at replicas: it grants the right to read, announces watermarks, and learns which keys
  * were read. A watermark is the LSN up to which a replica may show writes: see `OwnedPartition.visible`.
  */
 
 import { invariant } from "../../base/invariant.ts";
-import type { Runtime } from "../../base/runtime.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
@@ -12,34 +12,40 @@ import type { ReplicaStream } from "../partition/followers/replica-stream.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import { readHints } from "../protocol/hint-wire.ts";
-import { grantableMs } from "../protocol/leases.ts";
 import {
-  decodeLeaseRequest,
-  encodeLeaseReply,
+  decodeReplicaRefs,
+  encodeRights,
   encodeWatermarks,
-  type PartitionLease,
+  type ReadRight,
   type Watermark,
-} from "./lease-wire.ts";
+} from "./rights-wire.ts";
+
+/** Watermarks that no other message has carried within this time are sent alone, because this process may be paused next. */
+const flushMs = 50;
 
 /** A replica with keys that wait for a watermark. */
 interface Dirty {
   readonly owned: OwnedPartition;
   readonly stream: ReplicaStream;
+  /** The last write that needs a watermark, and the last watermark that was sent. */
+  dirtyLsn: number;
+  announcedLsn: number;
   isListed: boolean;
 }
 
-export class LeaseGrantor {
+export class RightGrantor {
   readonly #ring: Ring;
   readonly #runtime: Runtime;
   readonly #partitions: Partitions;
   /** By the replica's incarnation. */
   readonly #dirty = new Map<string, Dirty[]>();
+  #flush: Timer | undefined;
 
   constructor(ring: Ring, runtime: Runtime, partitions: Partitions) {
     this.#ring = ring;
     this.#runtime = runtime;
     this.#partitions = partitions;
-    ring.peers.handle(PeerKind.readLease, (request) => this.#grant(request));
+    ring.peers.handle(PeerKind.readRights, (request) => this.#grant(request));
     ring.peers.sendNotices(PeerKind.watermarks, (to) => this.#takeWatermarks(to));
     ring.peers.handleNotices(PeerKind.readHints, (_from, hints) => readHints(hints, partitions.markUsed));
     ring.on("map", ({ members }) => {
@@ -51,34 +57,44 @@ export class LeaseGrantor {
 
   #grant(request: IncomingRequest): void {
     const ring = this.#ring;
-    const leaseMs = Math.max(grantableMs(ring.leaseLeftMs), 0);
-    const leases: PartitionLease[] = [];
-    for (const { partition, session } of leaseMs === 0 ? [] : decodeLeaseRequest(request.payload)) {
+    const rights: ReadRight[] = [];
+    // Without the store lease, the next owner may have sent its revocation already.
+    for (const { partition, session } of ring.isLeased ? decodeReplicaRefs(request.payload) : []) {
       const owned = ring.serves(partition) ? this.#partitions.get(partition) : undefined;
       const stream = owned?.streams.find((one) => one.session === session && one.leadsTo(request.from));
       // The next owner knows only the replicas that the map lists.
-      const isListed = stream?.role === "assigned" && stream.state === "streaming";
-      if (!isListed || !stream.readLease.grant(leaseMs, this.#runtime.monotonicMs(), ring.map.epoch))
-        continue;
+      if (stream?.role !== "assigned" || stream.state !== "streaming") continue;
       const { data, visible, committedLsn } = owned!;
       invariant(visible <= committedLsn, "a write must be committed before replicas may show it");
-      if (stream.readLease.onDirty === undefined) this.#track(owned!, stream);
-      // A new lease begins with every key dirty.
-      stream.readLease.dirtied(data.lsn);
-      stream.readLease.announcedLsn = visible;
-      leases.push({ partition, session, visible, nowMs: this.#runtime.wallMs() + data.clockOffsetMs });
+      stream.mayAnswerReads = true;
+      stream.onDirty ??= this.#trackerOf(owned!, stream);
+      // A new right begins with every key dirty.
+      if (visible < data.lsn) stream.onDirty(data.lsn);
+      rights.push({ partition, session, visible, nowMs: this.#runtime.wallMs() + data.clockOffsetMs });
     }
-    request.reply(encodeLeaseReply(leaseMs, leases));
+    request.reply(encodeRights(rights));
   }
 
-  #track(owned: OwnedPartition, stream: ReplicaStream): void {
+  #trackerOf(owned: OwnedPartition, stream: ReplicaStream): (lsn: number) => void {
     const { incarnation } = stream.to;
-    const dirty: Dirty = { owned, stream, isListed: false };
+    const dirty: Dirty = { owned, stream, dirtyLsn: 0, announcedLsn: -1, isListed: false };
     if (!this.#dirty.has(incarnation)) this.#dirty.set(incarnation, []);
-    stream.readLease.onDirty = () => {
-      if (!dirty.isListed) this.#dirty.get(incarnation)?.push(dirty);
+    return (lsn) => {
+      dirty.dirtyLsn = lsn;
+      if (dirty.isListed) return;
       dirty.isListed = true;
+      this.#dirty.get(incarnation)?.push(dirty);
+      this.#flush ??= this.#scheduleFlush();
     };
+  }
+
+  #scheduleFlush(): Timer {
+    return this.#runtime.after(flushMs, () => {
+      const lists = [...this.#dirty.values()];
+      for (const [first] of lists) if (first !== undefined) this.#ring.peers.flushNotices(first.stream.to);
+      const isPending = lists.some((list) => list.some(({ stream }) => stream.state !== "closed"));
+      this.#flush = isPending ? this.#scheduleFlush() : undefined;
+    });
   }
 
   #takeWatermarks({ incarnation }: PeerIdentity): Buffer | undefined {
@@ -88,12 +104,12 @@ export class LeaseGrantor {
     let kept = 0;
     for (const dirty of list) {
       const { partition, visible } = dirty.owned;
-      const { state, readLease, session } = dirty.stream;
-      if (state !== "closed" && visible > readLease.announcedLsn) {
-        readLease.announcedLsn = visible;
+      const { state, session } = dirty.stream;
+      if (state !== "closed" && visible > dirty.announcedLsn) {
+        dirty.announcedLsn = visible;
         watermarks.push({ partition, session, visible });
       }
-      dirty.isListed = state !== "closed" && readLease.announcedLsn < readLease.dirtyLsn;
+      dirty.isListed = state !== "closed" && dirty.announcedLsn < dirty.dirtyLsn;
       if (dirty.isListed) list[kept++] = dirty;
     }
     list.length = kept;

@@ -2,7 +2,7 @@
  * Serves reads from one replica, as in CRAQ (Terrace and Freedman, USENIX ATC 2009). A read is linearizable
  * if
  *
- * - the lease is valid, so no write has committed without this replica;
+ * - it has the right to read and this node's lease is valid, so no write has committed without this replica;
  * - the key is clean: the owner has declared its last write visible, so no reader can still get an older
  *   value;
  * - the entry is certainly unexpired on the owner's clock, and reading it changes nothing.
@@ -10,82 +10,79 @@
 import { invariant } from "../../base/invariant.ts";
 import { Keyspace } from "../../engine/keyspace/keyspace.ts";
 import { Code, type Request } from "../../engine/keyspace/operation.ts";
+import { selectorsOf } from "../../engine/keyspace/selectors.ts";
 import { execute } from "../../engine/operations/execute.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import type { Key } from "../../storage/span.ts";
 import { CachedBuckets } from "../near/cached-buckets.ts";
-import { type NearReader, Source, type Tracked } from "../near/near-reader.ts";
+import type { NearReader, Tracked } from "../near/near-reader.ts";
 import { allBuckets, bucketIdOf, placeOf } from "../near/near-wire.ts";
+import { Source } from "../near/owner-session.ts";
+import type { ReadHints } from "../near/read-hints.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Listener } from "../protocol/answers.ts";
 import { driftFactor } from "../protocol/leases.ts";
 import type { Replica, ReplicaReads } from "../replication/replica.ts";
-import type { PartitionLease } from "./lease-wire.ts";
-import type { ReadHints } from "./read-hints.ts";
+import type { ReadRight } from "./rights-wire.ts";
 
-/** Keys that share a bucket are dirty together. A power of two. */
+/** A bucket with two dirty keys makes all its keys dirty. A power of two. */
 const dirtyBuckets = 256;
 /** Wall clocks count whole milliseconds. */
 const clockMarginMs = 2;
 
-/** State shared by all leases from one owner. */
-export interface Lessor {
-  readonly incarnation: string;
+export interface ReadableReplicaContext {
+  readonly partitions: Partitions;
+  readonly near: NearReader | undefined;
   readonly hints: ReadHints;
-  /** The reads since the leases were last renewed or reviewed. */
-  reads: number;
+  tokenBase(): number;
 }
 
-export class ReadLease implements ReplicaReads {
+export class ReadableReplica implements ReplicaReads {
   readonly replica: Replica;
-  lessor: Lessor;
-  /** Near-cache entries that were read here end with the lease. The owner doesn't know of them. */
-  readonly source: Source;
+  /** Near-cache entries that were read here end with the right to read. The owner doesn't know of them. */
+  readonly source: Source = new Source(0, Number.NEGATIVE_INFINITY);
   readonly #partition: number;
-  readonly #partitions: Partitions;
-  readonly #near: NearReader | undefined;
+  readonly #context: ReadableReplicaContext;
   readonly #space: Keyspace;
-  /**
-   * The LSN of the last write that wasn't visible on arrival: per bucket and, below, for writes that affect
-   * every key.
-   */
+  /** Per bucket: the LSN and the key hash of the last write that wasn't visible on arrival, and the last such LSN of any other key. */
   readonly #dirtyLsns = new Float64Array(dirtyBuckets);
-  #allDirtyLsn: number;
+  readonly #dirtyHashes = new Int32Array(dirtyBuckets);
+  readonly #otherDirtyLsns = new Float64Array(dirtyBuckets);
+  /** The same for markers and, below, for the writes from before the right was granted. */
+  #markerLsn = 0;
+  readonly #firstLsn: number;
   #lastLsn: number;
   #visible = -1;
   readonly #nearBuckets: CachedBuckets;
-  /** The partition's time in the last lease reply and, below, the monotonic time of the request. */
+  /** The partition's time in the last grant and, below, the monotonic time of the request. */
   #grantedWallMs = 0;
   #askedAtMs = 0;
+  #grantor = "";
 
-  constructor(
-    partition: number,
-    replica: Replica,
-    lessor: Lessor,
-    partitions: Partitions,
-    near: NearReader | undefined,
-    tokenBase: () => number,
-  ) {
+  constructor(partition: number, replica: Replica, context: ReadableReplicaContext) {
     this.#partition = partition;
     this.replica = replica;
-    this.lessor = lessor;
-    this.#partitions = partitions;
-    this.#near = near;
+    this.#context = context;
     this.#nearBuckets = new CachedBuckets(replica.store);
-    this.source = new Source(0, undefined, Number.NEGATIVE_INFINITY);
-    this.#allDirtyLsn = replica.lsn;
+    this.#firstLsn = replica.lsn;
     this.#lastLsn = replica.lsn;
     this.#space = new Keyspace(replica.store, replica.born, replica.since);
-    this.#space.host = { tokenBase };
+    this.#space.host = { tokenBase: context.tokenBase };
+    replica.reads = this;
   }
 
-  /** Times are on the monotonic clock. */
-  renew({ visible, nowMs }: PartitionLease, askedAtMs: number, endsAtMs: number): void {
-    this.source.leaseEndsAtMs = Math.max(this.source.leaseEndsAtMs, endsAtMs);
+  /** `askedAtMs` is on the monotonic clock. */
+  refresh({ visible, nowMs }: ReadRight, askedAtMs: number): void {
     this.#grantedWallMs = nowMs;
     this.#askedAtMs = askedAtMs;
+    this.#grantor = this.replica.from;
     this.advance(visible);
+  }
+
+  /** Whether the present owner hasn't granted the right since that time. Until it has, it sends no watermarks. */
+  isDue(sinceMs: number): boolean {
+    return this.source.isOver || this.#askedAtMs < sinceMs || this.#grantor !== this.replica.from;
   }
 
   advance(visible: number): void {
@@ -98,14 +95,19 @@ export class ReadLease implements ReplicaReads {
 
   written(key: Key, lsn: number, isVisible: boolean): void {
     // An earlier LSN would make a dirty key look clean.
-    invariant(lsn >= this.#lastLsn, "a leased replica must receive writes in order");
+    invariant(lsn >= this.#lastLsn, "a readable replica must receive writes in order");
     this.#lastLsn = lsn;
     if (key.length === 0) {
-      if (!isVisible) this.#allDirtyLsn = lsn;
+      if (!isVisible) this.#markerLsn = lsn;
       return;
     }
     const hash = this.replica.store.hash(key);
-    if (!isVisible) this.#dirtyLsns[hash & (dirtyBuckets - 1)] = lsn;
+    if (!isVisible) {
+      const at = hash & (dirtyBuckets - 1);
+      if (this.#dirtyHashes[at] !== (hash | 0)) this.#otherDirtyLsns[at] = this.#dirtyLsns[at]!;
+      this.#dirtyHashes[at] = hash;
+      this.#dirtyLsns[at] = lsn;
+    }
     if (!this.#nearBuckets.isEmpty) this.#dropNear(this.#nearBuckets.bucketOf(key));
   }
 
@@ -114,36 +116,49 @@ export class ReadLease implements ReplicaReads {
     const buckets = this.#nearBuckets.affectedBy(marker);
     if (buckets === undefined) {
       this.#nearBuckets.clear();
-      this.#near!.drop(bucketIdOf(this.#partition, allBuckets));
+      this.#context.near!.drop(bucketIdOf(this.#partition, allBuckets));
     } else for (const bucket of buckets) this.#dropNear(bucket);
   }
 
   #dropNear(bucket: number): void {
-    if (this.#nearBuckets.delete(bucket)) this.#near!.drop(bucketIdOf(this.#partition, bucket));
+    if (this.#nearBuckets.delete(bucket)) this.#context.near!.drop(bucketIdOf(this.#partition, bucket));
   }
 
   end(): void {
     this.source.end();
   }
 
+  close(): void {
+    if (this.replica.reads === this) this.replica.endReads();
+  }
+
   /** Whether {@link submit} may answer a read of the key in this tick. The lease must hold at `nowMs`. */
   mayRead(key: Key, nowMs: number): boolean {
     const { store } = this.replica;
     const hash = store.hash(key);
-    const dirtyLsn = Math.max(this.#allDirtyLsn, this.#dirtyLsns[hash & (dirtyBuckets - 1)]!);
+    const at = hash & (dirtyBuckets - 1);
+    const ofKey = (this.#dirtyHashes[at] === (hash | 0) ? this.#dirtyLsns : this.#otherDirtyLsns)[at]!;
+    const dirtyLsn = Math.max(this.#firstLsn, ofKey);
     if (dirtyLsn > this.#visible) return false;
     // No earlier than the owner's clock, so an entry that is alive here is alive there.
     const wallMs = Math.ceil(this.#grantedWallMs + (nowMs - this.#askedAtMs) * driftFactor) + clockMarginMs;
     this.#space.begin(wallMs, 0, false);
     const { access } = store;
     const ref = access.locate(hash, key);
-    if (ref === 0) return true;
+    // A marker may have removed the entry. One that has only hidden it makes it count as expired.
+    if (ref === 0) return this.#markerLsn <= this.#visible;
     return (
       typeOf(access.flagsOf(ref)) === Type.string && !access.isExpired(ref, wallMs) && !access.isSliding(ref)
     );
   }
 
-  submit(request: Request, listener: Listener, number: number): void {
+  /** Whether the key's entry has one of these selectors. */
+  hasAny(key: Key, selectors: readonly number[]): boolean {
+    if (selectors.length === 0) return false;
+    return selectorsOf(key.buffer, this.replica.store.tagsOf(key)).some((one) => selectors.includes(one));
+  }
+
+  submit(request: Request, listener: Pick<Listener, "done">, number: number): void {
     const space = this.#space;
     const key = request.keys[0]!;
     const { hits } = space;
@@ -152,8 +167,8 @@ export class ReadLease implements ReplicaReads {
       request.code === Code.load ? { ...request, code: readCodeOf(request) as Code, flags: 0 } : request;
     const result = execute(space, read);
     const isHit = space.hits > hits || result === 1;
-    if (isHit) this.lessor.hints.add(this.#partition, key.hash);
-    this.#partitions.readAtReplica(key, isHit);
+    if (isHit) this.#context.hints.add(this.#partition, key.hash);
+    this.#context.partitions.readAtReplica(key, isHit);
     listener.done(number, result);
     space.end();
   }

@@ -1,10 +1,9 @@
 /**
  * The wire format of messages between an owner and a replica that serves reads. Integers are big-endian.
  *
- *     lease request  per partition: u16 partition, u32 session
- *     lease reply    u16 milliseconds; per leased partition: its watermark, f64 the partition's time
- *     watermarks     per partition: u16 partition, u32 session, u48 visible LSN
- *     hints          see `node/protocol/hint-wire.ts`
+ *     request     per partition: u16 partition, u32 session
+ *     rights      per partition that may be read: its watermark, f64 the partition's time
+ *     watermarks  per partition: u16 partition, u32 session, u48 visible LSN
  */
 import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../base/big-endian.ts";
 
@@ -18,41 +17,40 @@ export interface Watermark extends ReplicaRef {
   readonly visible: number;
 }
 
-export interface PartitionLease extends Watermark {
+export interface ReadRight extends Watermark {
   /** The time on the clock that the owner uses for expiry. */
   readonly nowMs: number;
 }
 
 const replicaRefBytes = 6;
 const watermarkBytes = 12;
-const partitionLeaseBytes = 20;
+const rightBytes = 20;
 
-export function encodeLeaseRequest(replicas: readonly ReplicaRef[]): Buffer {
+export function encodeReplicaRefs(replicas: readonly ReplicaRef[]): Buffer {
   const bytes = Buffer.allocUnsafe(replicaRefBytes * replicas.length);
   for (const [i, held] of replicas.entries()) putReplicaRef(bytes, replicaRefBytes * i, held);
   return bytes;
 }
 
-export function decodeLeaseRequest(bytes: Buffer): ReplicaRef[] {
-  return each(bytes, 0, replicaRefBytes, (at) => ({
+export function decodeReplicaRefs(bytes: Buffer): ReplicaRef[] {
+  return each(bytes, replicaRefBytes, (at) => ({
     partition: uint16At(bytes, at),
     session: uint32At(bytes, at + 2),
   }));
 }
 
-export function encodeLeaseReply(leaseMs: number, leases: readonly PartitionLease[]): Buffer {
-  const bytes = Buffer.allocUnsafe(2 + partitionLeaseBytes * leases.length);
-  let at = putUint16(bytes, 0, leaseMs);
-  for (const lease of leases) at = bytes.writeDoubleBE(lease.nowMs, putWatermark(bytes, at, lease));
+export function encodeRights(rights: readonly ReadRight[]): Buffer {
+  const bytes = Buffer.allocUnsafe(rightBytes * rights.length);
+  let at = 0;
+  for (const right of rights) at = bytes.writeDoubleBE(right.nowMs, putWatermark(bytes, at, right));
   return bytes;
 }
 
-export function decodeLeaseReply(bytes: Buffer): { leaseMs: number; leases: PartitionLease[] } {
-  const leases = each(bytes, 2, partitionLeaseBytes, (at) => ({
+export function decodeRights(bytes: Buffer): ReadRight[] {
+  return each(bytes, rightBytes, (at) => ({
     ...watermarkAt(bytes, at),
     nowMs: bytes.readDoubleBE(at + watermarkBytes),
   }));
-  return { leaseMs: bytes.readUInt16BE(0), leases };
 }
 
 export function encodeWatermarks(watermarks: readonly Watermark[]): Buffer {
@@ -63,7 +61,7 @@ export function encodeWatermarks(watermarks: readonly Watermark[]): Buffer {
 }
 
 export function decodeWatermarks(bytes: Buffer): Watermark[] {
-  return each(bytes, 0, watermarkBytes, (at) => watermarkAt(bytes, at));
+  return each(bytes, watermarkBytes, (at) => watermarkAt(bytes, at));
 }
 
 /** Returns the end offset. */
@@ -83,8 +81,8 @@ function watermarkAt(bytes: Buffer, at: number): Watermark {
   };
 }
 
-function each<T>(bytes: Buffer, from: number, sizeBytes: number, read: (at: number) => T): T[] {
+function each<T>(bytes: Buffer, sizeBytes: number, read: (at: number) => T): T[] {
   const items: T[] = [];
-  for (let at = from; at + sizeBytes <= bytes.length; at += sizeBytes) items.push(read(at));
+  for (let at = 0; at + sizeBytes <= bytes.length; at += sizeBytes) items.push(read(at));
   return items;
 }
