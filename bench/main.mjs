@@ -1,6 +1,7 @@
 /**
  *     npm run bench -- NAME [--json] [--rounds N] [--seconds S]
  *     npm run bench -- web [--json] [--rounds N] [--seconds S] [--delay] [--brief RE] [--stores RE] [--warm-up N] [--release FOLDER]
+ *     npm run bench -- neighbours [--json] [--rounds N] [--seconds S] [--stores RE] [--processes N] [--release FOLDER]
  *     npm run bench -- applications [--json] [--rounds N] [--seconds S] [--statements]
  *     npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]
  *     npm run bench -- eviction [--json] [FILE...]
@@ -22,6 +23,8 @@ const benches = {
   web: "whole requests with a session, a rate limit and cached queries, against Redis and bentocache",
   cluster: "three nodes with one replica, three applications and one node, against Redis and Valkey",
   fleet: "sharedCache in 3 to 16 application processes, with idle and busy event loops, against Redis",
+  neighbours:
+    "sharedCache beside throttled, paused and starting processes, and in large fleets, against Redis",
   libraries: "socket.io and a rate limiter on redisUrl() in 8 application processes, against Redis",
   handlers: "callOwner with handlers in 4 processes, against handle() and a Lua script on Redis",
   updates: "update under contention in 4 processes, against WATCH and MULTI on Redis",
@@ -57,6 +60,7 @@ function usage() {
   return [
     "npm run bench -- NAME [--json] [--rounds N] [--seconds S]",
     "npm run bench -- web [--json] [--rounds N] [--seconds S] [--delay] [--brief RE] [--stores RE] [--warm-up N] [--release FOLDER]",
+    "npm run bench -- neighbours [--json] [--rounds N] [--seconds S] [--stores RE] [--processes N] [--release FOLDER]",
     "npm run bench -- applications [--json] [--rounds N] [--seconds S] [--statements]",
     "npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]",
     "npm run bench -- eviction [--json] [FILE...]",
@@ -65,15 +69,16 @@ function usage() {
     ...lines,
     "",
     "  --json       one line of JSON per comparison",
-    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web: 3)",
-    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; query-cache: 1; applications: 4)",
-    "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, query-cache, applications, revisions: run only the cases whose names match",
+    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web, neighbours: 3)",
+    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; neighbours: 20; query-cache: 1; applications: 4)",
+    "  --only RE    web, cluster, fleet, neighbours, libraries, coordination, moves, pubsub, query-cache, applications, revisions: run only the cases whose names match",
     "               web: 'near hits', 'tags' and 'invalidateTag' run only if selected",
     "  --delay      web: also measure latency with 0.3 to 0.5 ms per round trip on every link (Linux only)",
     "  --brief RE   web: give the rows that match one round and no delay",
-    "  --stores RE  web: run only the stores that match: no cache, Redis, bentocache, ringcache",
+    "  --stores RE  web, neighbours: run only the stores that match: no cache, Redis, bentocache, ringcache",
     "  --warm-up N  web: warm-up requests per worker, 1 to 100,000 (default 2500)",
-    "  --release F  web: the built checkout to measure, as printed by `node scripts/revision.mjs REVISION`",
+    "  --processes N neighbours: replaces each scenario's process counts, 2 to 200; repeatable",
+    "  --release F  web, neighbours: the built checkout to measure, as printed by `node scripts/revision.mjs REVISION`",
     "  --statements applications: print each worker's busiest statements after each case",
     "  --base R     revisions: the commit, branch or tag to compare with",
     "  --minutes M  full-memory: duration after all nodes are full, 0.5 to 600 (default 3)",
@@ -90,13 +95,15 @@ function refuse(sentence) {
 /** @param {string | undefined} name */
 function defaultsOf(name) {
   if (name === "web") return { rounds: "3", seconds: "27" };
+  if (name === "neighbours") return { rounds: "3", seconds: "20" };
   if (name === "applications") return { rounds: "5", seconds: "4" };
   return { rounds: "5", seconds: name === "query-cache" ? "1" : "2" };
 }
 
 /** @type {(name: string, values: Record<string, string>) => { release: string, warmUpRequests: number }} */
 function webPlanOf(name, values) {
-  if (values.release !== undefined && name !== "web") refuse("--release is allowed only for web.");
+  if (values.release !== undefined && name !== "web" && name !== "neighbours")
+    refuse("--release is allowed only for web and neighbours.");
   const release = resolve(values.release ?? root);
   if (!existsSync(resolve(release, "dist", "index.js"))) refuse(`"${release}" is not a built checkout.`);
   const warmUpRequests = Number(values["warm-up"]);
@@ -111,6 +118,7 @@ function commandLine() {
     rounds: { type: "string" },
     seconds: { type: "string" },
     entries: { type: "string", multiple: true, default: ["1000000", "10000000"] },
+    processes: { type: "string", multiple: true, default: [] },
     minutes: { type: "string", default: "3" },
     only: { type: "string", default: "" },
     delay: { type: "boolean", default: false },
@@ -158,6 +166,9 @@ function commandLine() {
   if (!entries.every((one) => Number.isInteger(one) && one >= 1_000 && one <= 16_000_000)) {
     refuse("--entries must be a whole number from 1,000 to 16,000,000.");
   }
+  const processes = values.processes.map(Number);
+  if (!processes.every((one) => Number.isInteger(one) && one >= 2 && one <= 200))
+    refuse("--processes must be a whole number from 2 to 200.");
   return {
     name,
     json: values.json,
@@ -167,6 +178,7 @@ function commandLine() {
       warmUpSeconds: seconds,
       files,
       entries,
+      processes,
       minutes,
       only,
       brief,

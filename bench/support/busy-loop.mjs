@@ -16,3 +16,15 @@ export function blockRepeatedly() {
   let timer = schedule();
   return () => clearTimeout(timer);
 }
+
+/** @param {number} durationMs */
+export function spin(durationMs) {
+  const endAtMs = performance.now() + durationMs;
+  while (performance.now() < endAtMs);
+}
+
+/** Uses all the CPU time that the process gets, in slices between which its event loop runs. */
+export function spinForever() {
+  spin(1);
+  setImmediate(spinForever);
+}

@@ -1,16 +1,17 @@
 /** Issues operations at random times, whether or not earlier ones have completed. */
 
 /**
- * Calls `issue(done)` for `seconds` at exponentially distributed intervals, then waits for the remaining
+ * Calls `issue(done, dueAtMs)` for `seconds` at exponentially distributed intervals, then waits for the remaining
  * operations. Those that fall due while the event loop is blocked are issued together afterwards. Each operation
  * must call `done(error)` once, and not synchronously within `issue`. Rejects with the first error.
  *
- * @param {(done: (error?: Error) => void) => void} issue
+ * @param {(done: (error?: Error) => void, dueAtMs: number) => void} issue
  * @param {number} perSecond
  * @param {number} seconds
+ * @param {AbortSignal} [signal] Ends the load early.
  * @returns {Promise<{ operations: number }>}
  */
-export function openLoop(issue, perSecond, seconds) {
+export function openLoop(issue, perSecond, seconds, signal) {
   return new Promise((resolve, reject) => {
     const intervalMs = () => (-Math.log(1 - Math.random()) * 1_000) / perSecond;
     const endAtMs = performance.now() + seconds * 1_000;
@@ -28,9 +29,10 @@ export function openLoop(issue, perSecond, seconds) {
       for (; dueAtMs < untilMs; dueAtMs += intervalMs()) {
         operations++;
         pending++;
-        issue(done);
+        issue(done, dueAtMs);
       }
-      if (dueAtMs < endAtMs) setTimeout(issueDue, Math.max(1, Math.ceil(dueAtMs - performance.now())));
+      if (dueAtMs < endAtMs && !signal?.aborted)
+        setTimeout(issueDue, Math.max(1, Math.ceil(dueAtMs - performance.now())));
       else done();
     };
     issueDue();
@@ -59,4 +61,36 @@ export async function timedOpenLoop(call, perSecond, seconds, inFlightMax = Numb
   };
   await openLoop(issue, perSecond, seconds);
   return latenciesMs;
+}
+
+/** @typedef {{ latencyMs: number, failures?: number, loads?: number, writes?: boolean }} Outcome */
+
+/**
+ * A worker's methods that start and stop an open loop. Latency counts from the time at which a request was due, so it
+ * includes any time for which the process couldn't run. A rejected request counts as one failure.
+ *
+ * @param {() => Promise<Omit<Outcome, "latencyMs"> | void>} request
+ */
+export function loadMethods(request) {
+  /** @type {() => Promise<Outcome[]>} */
+  let stop;
+  return {
+    /** @param {number} perSecond */
+    startLoad(perSecond) {
+      const outcomes = [];
+      const stopping = new AbortController();
+      /** @type {(done: () => void, dueAtMs: number) => Promise<void>} */
+      const issue = async (done, dueAtMs) => {
+        const outcome = await request().catch(() => ({ failures: 1 }));
+        outcomes.push({ ...outcome, latencyMs: performance.now() - dueAtMs });
+        done();
+      };
+      const running = openLoop(issue, perSecond, Number.POSITIVE_INFINITY, stopping.signal);
+      stop = () => {
+        stopping.abort();
+        return running.then(() => outcomes);
+      };
+    },
+    stopLoad: () => stop(),
+  };
 }

@@ -72,6 +72,15 @@ class Worker {
     workers.add(this);
   }
 
+  get pid() {
+    return this.#child.pid;
+  }
+
+  /** Resolves when the process has exited. */
+  get ended() {
+    return this.#whenEnded;
+  }
+
   get stdout() {
     return this.#child.stdout;
   }
@@ -103,6 +112,11 @@ class Worker {
       this.#calls.set(call, { resolve: settle(resolve), reject: settle(reject) });
       this.#child.send({ call, method, args });
     });
+  }
+
+  /** @param {NodeJS.Signals} name */
+  signal(name) {
+    this.#child.kill(name);
   }
 
   /** Sends SIGKILL and waits for the exit. */

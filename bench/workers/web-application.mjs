@@ -1,5 +1,6 @@
 /** One worker of the web benchmark; `../web.mjs` describes its requests. */
 import { once } from "node:events";
+import { spinForever } from "../support/busy-loop.mjs";
 import { threadMicrosOf } from "../support/cpu.mjs";
 import { serve } from "../support/serve.mjs";
 import { stores } from "../web/stores.mjs";
@@ -89,6 +90,7 @@ serve({
     return server.address().port;
   },
   status: () => store.status(),
+  spinForever,
   lacksTolerance: () => store.lacksTolerance === true,
   mainThreadMicros: () => threadMicrosOf(process.pid, process.pid),
 });

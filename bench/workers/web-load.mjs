@@ -2,7 +2,7 @@
 import { Pool } from "undici";
 import { repeat } from "../support/closed-loop.mjs";
 import { randomNumbers, zipfKeys } from "../support/eviction-workloads.mjs";
-import { timedOpenLoop } from "../support/open-loop.mjs";
+import { loadMethods, timedOpenLoop } from "../support/open-loop.mjs";
 import { serve } from "../support/serve.mjs";
 import { audiences } from "../web/audiences.mjs";
 import { perSecond, rowCount, rowOf } from "../web/workload.mjs";
@@ -98,5 +98,6 @@ serve({
   fastForward: (count) => repeat(count, 4, () => nextPage("paced")),
   /** @param {number} seconds */
   pace: (seconds) => timedOpenLoop(() => nextPage("paced"), perSecond, seconds),
+  ...loadMethods(() => nextPage("paced")),
   missRatio: () => loads / (requests * rowsPerPage),
 });

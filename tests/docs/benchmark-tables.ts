@@ -76,10 +76,13 @@ function webGrid(corner: string, rows: Labels, columns: Labels, cellOf: (name: s
   );
 }
 
-function webPair(name: string): string {
-  const [value, baseline, , unit] = caseOf("web", name);
-  return `${figure(value)} / ${figure(baseline)} ${unit.replace("requests/s", "per s")}`;
+function pair(bench: string, name: string): string {
+  const [value, baseline, , unit] = caseOf(bench, name);
+  const suffix = unit.replace("requests/s", "per s").replace(/^(calls|processes|% of a core)$/, "");
+  return `${figure(value)} / ${figure(baseline)} ${suffix}`.trimEnd();
 }
+
+const webPair = (name: string): string => pair("web", name);
 
 const withMemory: Labels = { ...webColumns, Memory: "RSS added" };
 
@@ -156,6 +159,31 @@ function backedTable(): string {
   ].join("\n\n");
 }
 
+function neighboursTables(): string {
+  if (runs.neighbours === undefined) return "`npm run bench -- neighbours` prints the figures.";
+  const cell = (name: string): string => pair("neighbours", name);
+  const rows = {
+    "All are calm": "calm, 6 processes",
+    "One uses up its quota": "one busy, 6 processes",
+    "All use up their quotas": "all busy, 6 processes",
+    "One is paused for 2 s in every 4": "one paused, 6 processes",
+    "A rolling deployment": "rolling, 6 processes",
+    "The same with twelve of 0.15 cores": "rolling on 0.15 cores, 12 processes",
+  };
+  const columns = { p90: "p90", p99: "p99", "p99 with a write": "writing p99", "Failed calls": "failed" };
+  const idle = [4, 16, 48].map((count) => cell(`fleet, ${count} processes: CPU per process`));
+  const [replaced, grown] = ["replacement, 12 processes", "growth, 48 processes"];
+  return [
+    grid("ringcache / Redis", rows, columns, cell),
+    [
+      `- Beside a process that uses up its quota, a [web request](#web-requests) takes ${cell("web, 6 processes: p50")} at p50, and ${cell("web, 6 processes: p99")} at p99.`,
+      `- Replacing one of twelve takes ${cell(`${replaced}: newcomer's CPU`)} of the newcomer's CPU time, and ${cell(`${replaced}: others' CPU`)} of the others'.`,
+      `- With 4, 16 and 48 processes that read 50 keys a second, each uses ${new Intl.ListFormat("en-GB").format(idle)} percent of a core.`,
+      `- Twelve more join the 48 in ${cell(`${grown}: time to join`)}, with ${cell(`${grown}: refused`)} refused. Twelve leave in ${cell(`${grown}: time to leave`)}.`,
+    ].join("\n"),
+  ].join("\n\n");
+}
+
 function describe({ cores, cpu, node, redis, nats, postgres }: typeof machine): string {
   return `${cores} cores (${cpu.replaceAll("(R)", "")}), Node.js ${node},\nRedis ${redis}, NATS ${nats} and PostgreSQL ${postgres}`;
 }
@@ -227,6 +255,7 @@ export const blocks: Labels = {
       "Mean read, 8 processes, 10% writes": "sharedCache, 8 processes, 10% writes: mean read, busy",
     }),
   ].join("\n\n"),
+  neighbours: neighboursTables(),
   handlers: handlersTable(),
   updates: updatesTable(),
   backed: backedTable(),
