@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { cgroupMemoryBytes } from "./cgroups.ts";
+import { cgroupMemoryBytes, cgroupThrottling, type ReadText } from "./cgroups.ts";
 
 const gb = 1024 ** 3;
 const unlimited = "9223372036854771712\n";
@@ -10,14 +10,16 @@ const v1 = (root: string): string =>
   "46 36 0:42 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n";
 
 /** The keys of `files` are paths relative to /sys/fs/cgroup. */
-function limitOf(cgroup: string, mountinfo: string, files: Record<string, string | number>): number {
+function readerOf(cgroup: string, mountinfo: string, files: Record<string, string | number>): ReadText {
   const all = new Map([
     ["/proc/self/cgroup", cgroup],
     ["/proc/self/mountinfo", mountinfo],
     ...Object.entries(files).map(([path, text]) => [`/sys/fs/cgroup/${path}`, `${text}`] as const),
   ]);
-  return cgroupMemoryBytes((path) => all.get(path) ?? "");
+  return (path) => all.get(path) ?? "";
 }
+
+const limitOf = (...system: Parameters<typeof readerOf>): number => cgroupMemoryBytes(readerOf(...system));
 
 test.each([
   ["a.slice/memory.max", gb],
@@ -69,4 +71,27 @@ test("there is no limit without cgroups, or if none is set", () => {
   expect(limitOf("", "", {})).toBe(infinite);
   expect(limitOf("0::/a\n", v2, { "a/memory.max": "max\n" })).toBe(infinite);
   expect(limitOf("4:memory:/\n", v1("/"), { "memory/memory.limit_in_bytes": unlimited })).toBe(infinite);
+});
+
+test("cgroup v2: throttling is that of the group and its ancestors, but not of its siblings", () => {
+  const files = {
+    "cpu.stat": "usage_usec 9000000\n",
+    "pod/cpu.stat": "nr_throttled 7\nthrottled_usec 300000\n",
+    "pod/app/cpu.stat": "nr_throttled 2\nthrottled_usec 20000\n",
+    "pod/sidecar/cpu.stat": "throttled_usec 1000\n",
+  };
+  expect(cgroupThrottling(readerOf("0::/pod/app\n", v2, files))).toEqual({ durationMs: 320, periods: 9 });
+});
+
+test("cgroup v1: throttling is read in nanoseconds from the cpu controller, also if it shares its mount", () => {
+  const mountinfo = "37 36 0:33 /docker/a /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n";
+  const files = { "cpu,cpuacct/cpu.stat": "nr_throttled 2\nthrottled_time 50000000\n" };
+  expect(cgroupThrottling(readerOf("3:cpuset:/\n2:cpu,cpuacct:/docker/a\n", mountinfo, files))).toEqual({
+    durationMs: 50,
+    periods: 2,
+  });
+});
+
+test("without control groups, nothing is throttled", () => {
+  expect(cgroupThrottling(() => "")).toEqual({ durationMs: 0, periods: 0 });
 });

@@ -1,7 +1,7 @@
 /**
- * Finds the memory limit that Linux control groups impose on this process. `process.constrainedMemory()` reads only the
- * process's own group, but every ancestor's limit applies too: that of a systemd slice, a pod or an ECS task.
- * See cgroups(7), proc_pid_mountinfo(5) and the kernel's documentation of the memory controller.
+ * Reads the memory limit and the CPU throttling that Linux control groups impose on this process. `process.constrainedMemory()`
+ * reads only the process's own group, but every ancestor's limit applies too: that of a systemd slice, a pod or an ECS task.
+ * See cgroups(7), proc_pid_mountinfo(5) and the kernel's documentation of the memory and CPU controllers.
  */
 import { posix } from "node:path";
 
@@ -17,29 +17,54 @@ interface Mount {
 /** Beyond `memory.high` a process is not killed, but throttled until it no longer responds. */
 const limitFiles = { 1: ["memory.limit_in_bytes"], 2: ["memory.max", "memory.high"] } as const;
 type Version = keyof typeof limitFiles;
+type Controller = "memory" | "cpu";
 
 /** The lowest limit of this process's group and its ancestors, in bytes; Infinity if there is none. */
 export function cgroupMemoryBytes(read: ReadText): number {
-  const mountInfo = read("/proc/self/mountinfo");
-  const limits = [...read("/proc/self/cgroup").matchAll(/^\d+:([^:\n]*):(.*)$/gm)].flatMap(
-    ([, controllers = "", group = ""]) => {
-      if (controllers !== "" && !controllers.split(",").includes("memory")) return [];
-      const version = controllers === "" ? 2 : 1;
-      return mountsOf(mountInfo, version)
-        .flatMap((mount) => foldersOf(group, mount))
-        .flatMap((folder) => limitsIn(folder, version, read));
-    },
-  );
+  const limits = groupsOf("memory", read).flatMap(({ folder, version }) => limitsIn(folder, version, read));
   return limits.reduce((lowest, bytes) => Math.min(lowest, bytes), Number.POSITIVE_INFINITY);
 }
 
-function mountsOf(mountInfo: string, version: Version): Mount[] {
+/** Totals since the groups were created. */
+export interface Throttling {
+  /** Summed over all cores. */
+  readonly durationMs: number;
+  /** The periods in which a quota ran out. */
+  readonly periods: number;
+}
+
+/** How much the CPU quotas of this process's group and its ancestors have throttled them. */
+export function cgroupThrottling(read: ReadText): Throttling {
+  const stats = groupsOf("cpu", read).map(({ folder }) => read(posix.join(folder, "cpu.stat")));
+  const total = (pattern: RegExp): number =>
+    stats.reduce((sum, text) => sum + Number(pattern.exec(text)?.[1] ?? 0), 0);
+  return {
+    // Version 1 counts nanoseconds, and version 2 microseconds.
+    durationMs: total(/^throttled_time (\d+)$/m) / 1e6 + total(/^throttled_usec (\d+)$/m) / 1e3,
+    periods: total(/^nr_throttled (\d+)$/m),
+  };
+}
+
+/** This process's group and its visible ancestors, in each hierarchy that may have the controller. */
+function groupsOf(controller: Controller, read: ReadText): { folder: string; version: Version }[] {
+  const mountInfo = read("/proc/self/mountinfo");
+  return [...read("/proc/self/cgroup").matchAll(/^\d+:([^:\n]*):(.*)$/gm)].flatMap(
+    ([, controllers = "", group = ""]) => {
+      if (controllers !== "" && !controllers.split(",").includes(controller)) return [];
+      const version: Version = controllers === "" ? 2 : 1;
+      const folders = mountsOf(mountInfo, version, controller).flatMap((mount) => foldersOf(group, mount));
+      return folders.map((folder) => ({ folder, version }));
+    },
+  );
+}
+
+function mountsOf(mountInfo: string, version: Version, controller: Controller): Mount[] {
   return mountInfo.split("\n").flatMap((line) => {
     const [mount = "", filesystem = ""] = line.split(" - ");
     const [, , , root = "", point = ""] = mount.split(" ");
     const [type, , options = ""] = filesystem.split(" ");
     const matches =
-      version === 2 ? type === "cgroup2" : type === "cgroup" && options.split(",").includes("memory");
+      version === 2 ? type === "cgroup2" : type === "cgroup" && options.split(",").includes(controller);
     return matches ? [{ root: unescaped(root), point: unescaped(point) }] : [];
   });
 }

@@ -7,13 +7,18 @@ import { createHash } from "node:crypto";
 import dns from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { homedir, hostname, tmpdir, totalmem } from "node:os";
-import { cgroupMemoryBytes } from "./cgroups.ts";
+import { cgroupMemoryBytes, cgroupThrottling, type Throttling } from "./cgroups.ts";
 
 /** The machine's memory, or the lowest limit of this process's container and control groups if that is less. */
 export function machineMemoryBytes(): number {
   // Without a limit, the kernel reports either nothing or a number larger than all memory.
   const ownLimitBytes = process.constrainedMemory() || Number.POSITIVE_INFINITY;
   return Math.min(totalmem(), ownLimitBytes, cgroupMemoryBytes(textOf));
+}
+
+/** How much CPU limits have throttled this process's control groups; zeros if that is unknown. */
+export function cpuThrottling(): Throttling {
+  return cgroupThrottling(textOf);
 }
 
 function textOf(path: string): string {
