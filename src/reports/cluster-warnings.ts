@@ -34,10 +34,15 @@ export async function collectWarnings(ring: Ring, question: Question): Promise<s
   const silent = ring.map.members.filter(({ id, dead }) => dead !== "" || missing.includes(id));
   const reported = answers.map(([node, { standing }]) => [node, standing] as const);
   return [
-    ...silent.map(({ id, dead }) => (dead === "" ? `${id} doesn't answer ${ring.nodeId}` : `${id} is down`)),
+    ...silent.map(({ id, dead }) => (dead === "" ? silenceWarning(id, ring.nodeId) : `${id} is down`)),
     ...mergeWarnings(new Map(reported)),
     ...mergeQueryWarnings(new Map(answers)),
   ];
+}
+
+/** A member that is paused can't report that itself. */
+export function silenceWarning(member: string, asker: string): string {
+  return `${member} doesn't answer ${asker}: it may be paused, overloaded or unreachable`;
 }
 
 /** Like {@link mergeWarnings}, among the processes that have a query cache. */

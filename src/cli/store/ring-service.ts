@@ -1,5 +1,5 @@
 import { ServiceSlot } from "../../node/service-slot.ts";
-import { mergeWarnings } from "../../reports/cluster-warnings.ts";
+import { mergeWarnings, silenceWarning } from "../../reports/cluster-warnings.ts";
 import { answerMsMax } from "../../reports/poll.ts";
 import type { OwnerReport, StatusReport } from "../../reports/report.ts";
 import { statusReport } from "../../reports/status-report.ts";
@@ -33,7 +33,7 @@ export class RingService extends ServiceSlot {
   override async clusterWarnings(): Promise<readonly string[]> {
     const ring = this.#ring;
     const answers = livingMembers(ring.map).map(async ({ id }) => {
-      const silent = (): string[] => [`${id} doesn't answer ${ring.nodeId}`];
+      const silent = (): string[] => [silenceWarning(id, ring.nodeId)];
       const warnings = await ring.call<string[]>(id, warningsMethod, undefined, answerMsMax).catch(silent);
       return [id, { warnings }] as const;
     });

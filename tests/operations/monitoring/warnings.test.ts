@@ -97,7 +97,9 @@ test("a member that doesn't answer is a warning", async () => {
   await settled(nodes);
   await expect.poll(() => status(nodes[0])).toEqual(healthy);
   nodes[1].signal("SIGSTOP");
-  await expect.poll(() => status(nodes[0])).toEqual(attention("b doesn't answer a"));
+  await expect
+    .poll(() => status(nodes[0]))
+    .toEqual(attention("b doesn't answer a: it may be paused, overloaded or unreachable"));
   nodes[1].signal("SIGCONT");
   await expect.poll(() => status(nodes[0])).toEqual(healthy);
 });
