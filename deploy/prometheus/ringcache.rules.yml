@@ -262,6 +262,16 @@ groups:
           summary: "p99 latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: "Compare the paths: local measures this process, replicated its slowest replica, and routed the owners and the network."
 
+      - alert: RingcacheSlowMember
+        # The window bridges the scrapes that a paused process misses.
+        expr: max_over_time(ringcache_slow_member[2m]) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} stalls, and delays the other nodes"
+          description: "The likely cause is {{ $labels.cause }}. ringcache status gives the remedy."
+
       - alert: RingcacheEventLoopBlocked
         expr: nodejs_eventloop_lag_p99_seconds{job="ringcache"} > 0.25
         for: 5m

@@ -118,6 +118,7 @@ export class CacheNode implements CacheService {
       sampleEveryMs,
     });
     this.#readiness = new Readiness(ring, runtime, log);
+    void this.#readiness.first.then(() => parts.slowness.start());
     this.#stalls = new StallGuard({
       ring,
       log,

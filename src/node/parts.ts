@@ -1,11 +1,13 @@
 /** The parts of a cache node, from the bottom up. A part is constructed with those below it, and reports upwards by events. */
 
 import { RingcacheError } from "../base/errors.ts";
+import { cpuThrottling } from "../base/machine.ts";
 import { keptAlive, type Runtime } from "../base/runtime.ts";
 import { mediumBytesMax } from "../net/admission.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
 import { RecentMaps } from "../reports/cluster-view.ts";
 import type { UnsavedReport } from "../reports/unsaved-report.ts";
+import { livingMembers } from "../ring/partition-map/partition-map.ts";
 import type { Ring } from "../ring/ring.ts";
 import { PeerKind } from "../ring/rpc/peer-kinds.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
@@ -15,6 +17,7 @@ import { ReaderLease } from "./leases/reader-lease.ts";
 import { Revocations } from "./leases/revocations.ts";
 import { Sponsor } from "./leases/sponsor.ts";
 import { CertificateWatch } from "./measurements/certificate-watch.ts";
+import { SlownessWatch } from "./measurements/slowness-watch.ts";
 import type { CountedParts } from "./measurements/snapshot.ts";
 import { unsavedOf } from "./measurements/unsaved.ts";
 import { NearReader } from "./near/near-reader.ts";
@@ -79,22 +82,13 @@ export function createParts(
   new RightGrantor(ring, runtime, partitions);
   const maps = new RecentMaps(ring);
   const certificates = certificateWatchOf(options);
+  const slowness = slownessWatchOf(options, ring, partitions);
   const { fileWarnings = () => [], namespaces = new Namespaces() } = options;
   const unsaved = (): readonly UnsavedReport[] =>
     stores.memory.unsavedBytes === 0 ? [] : unsavedOf(partitions, runtime.wallMs());
-  const reported = { budget, counters, namespaces, maps, certificates, fileWarnings, unsaved };
-  const reading = { lease, revocations, hints, near };
-  const parts = {
-    ...base,
-    ...reported,
-    ...reading,
-    partitions,
-    readers,
-    watches,
-    host,
-    router,
-    reservations,
-  };
+  const reported = { budget, counters, namespaces, maps, certificates, slowness, fileWarnings, unsaved };
+  const reading = { lease, revocations, hints, near, readers };
+  const parts = { ...base, ...reported, ...reading, partitions, watches, host, router, reservations };
   connect(parts, options);
   limitBuffers(parts);
   return parts;
@@ -104,6 +98,7 @@ export function createParts(
 export async function closeParts(parts: NodeParts, runtime: Runtime): Promise<void> {
   parts.near?.close();
   parts.watches.close();
+  parts.slowness.close();
   // Nothing is persisted after this tick, so replies must stop in this tick too. The data leaves memory only
   // afterwards: a checkpoint that missed a replica would drop it from the disk.
   const saved = parts.persistence?.close();
@@ -166,6 +161,17 @@ function certificateWatchOf(options: CacheNodeOptions): CertificateWatch {
     runtime,
     log,
     certificates: () => [...(transport.certificates?.() ?? []), ...(coordination.certificates?.() ?? [])],
+  });
+}
+
+function slownessWatchOf(options: CacheNodeOptions, ring: Ring, partitions: Partitions): SlownessWatch {
+  return new SlownessWatch({
+    node: options.config.node,
+    runtime: options.runtime,
+    log: options.log,
+    throttling: cpuThrottling,
+    executed: () => partitions.hotKeys.operations,
+    isShared: () => livingMembers(ring.map).length + ring.clients.length > 1,
   });
 }
 

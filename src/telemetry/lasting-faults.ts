@@ -149,6 +149,7 @@ export const lastingFaults: Partial<Record<LogEvent, LastingFault>> = {
   },
   "peer-unknown": { code: "RINGCACHE_CLUSTER", ...loggedEachMinute },
   "clocks-differ": { code: "RINGCACHE_CLUSTER", endsWith: "clocks-differ" },
+  "node-slow": { code: "RINGCACHE_CLUSTER" },
   removed: { code: "RINGCACHE_CLUSTER" },
   "settings-differ": { code: "RINGCACHE_CLUSTER", endsWith: "settings-agree" },
   "settings-refused": { code: "RINGCACHE_CLUSTER" },

@@ -359,6 +359,11 @@ export const logEvents = {
     fields: { blockedMs: "duration", hook: "if one ran" },
     meaning: "A blocked event loop cost this node its lease.",
   },
+  "node-slow": {
+    level: "warn",
+    fields: { stalledPercent: "of the last 30 s", cause: "as in `ringcache_slow_member`" },
+    meaning: "This node's stalls delay others.",
+  },
   "rejoin-failed": { level: "warn", fields: { error }, meaning: "Rejoining failed and will be retried." },
   "advertised-silent": {
     level: "warn",

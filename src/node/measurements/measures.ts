@@ -40,7 +40,7 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
 /** The node's connection to the coordination store, and its warnings about persistent problems. */
 export function livenessOf(
   ring: Ring,
-  { host, persistence, certificates, fileWarnings, unsaved }: CountedParts,
+  { host, persistence, certificates, slowness, fileWarnings, unsaved }: CountedParts,
 ): { coordination: string; warnings: readonly string[] } {
   const { isStoring, warnings } = ring.inside();
   return {
@@ -51,6 +51,7 @@ export function livenessOf(
       ...diskWarnings(ring.nodeId, persistence?.read()),
       ...unsavedWarnings(ring.nodeId, unsaved()),
       ...certificates.warnings(),
+      ...slowness.warnings(),
       ...fileWarnings(),
     ],
   };

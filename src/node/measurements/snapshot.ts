@@ -18,6 +18,7 @@ import type { CacheHost } from "../partition-host/cache-host.ts";
 import type { Persistence } from "../persistence/persistence.ts";
 import type { Router } from "../routing/router.ts";
 import type { CertificateWatch } from "./certificate-watch.ts";
+import type { SlownessWatch } from "./slowness-watch.ts";
 
 /** The node's components, apart from the ring, that reports read from. */
 export interface CountedParts {
@@ -35,6 +36,7 @@ export interface CountedParts {
   /** Undefined if the node has no near cache. */
   readonly near: NearReader | undefined;
   readonly certificates: CertificateWatch;
+  readonly slowness: SlownessWatch;
   fileWarnings(): readonly string[];
   unsaved(): readonly UnsavedReport[];
 }
@@ -81,6 +83,7 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     suspectedAddresses,
     warnings: status.warnings.length,
     certificatesRemainingMs: parts.certificates.remainingMs(),
+    slowness: parts.slowness.read(),
     featureLevels: { known: thisRelease.level, used: ring.featureLevel },
     release: thisRelease.release,
     epoch: map.epoch,

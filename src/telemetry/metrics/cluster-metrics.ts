@@ -1,5 +1,6 @@
 /** Metrics for partitions and their moves, the node's status in the cluster, and its peer links. */
 import { each, flag, type Metric, ofPeers, one } from "./metric.ts";
+import { slownessCauses } from "./snapshot.ts";
 
 export const partitionMetrics: readonly Metric[] = [
   {
@@ -19,8 +20,7 @@ export const partitionMetrics: readonly Metric[] = [
     type: "gauge",
     help: "How long the current call of `onOwn` or `onRelease` has been running; 0 if there is none.",
     labels: ["hook"],
-    advice:
-      "Requests for the hook's partitions time out once this exceeds the request deadline. Check what the hook waits for.",
+    advice: "Beyond the request deadline, requests for the hook's partitions time out.",
     read: ({ hooks }) =>
       Object.entries(hooks.runningMs).map(([hook, ms]) => ({ labels: { hook }, value: ms / 1_000 })),
   },
@@ -29,7 +29,7 @@ export const partitionMetrics: readonly Metric[] = [
     type: "counter",
     help: "Calls of `onOwn` or `onRelease` that threw.",
     labels: ["hook"],
-    advice: "The log event `hook-failed` has the error.",
+    advice: "See `hook-failed` in the log.",
     read: ({ hooks }) => Object.entries(hooks.failures).map(([hook, value]) => ({ labels: { hook }, value })),
   },
   {
@@ -54,7 +54,7 @@ export const partitionMetrics: readonly Metric[] = [
     help: "Partition handovers from this node, completed or cancelled.",
     labels: ["outcome"],
     advice:
-      "`completed` rises when nodes join or leave. Repeated `called_off` means that the target is slow or the coordination store is unavailable; see `handover-retry` in the log.",
+      "Repeated `called_off` means that the target is slow or the coordination store is unavailable; see `handover-retry` in the log.",
     read: ({ moves }) =>
       each("outcome", { completed: moves.handedOver, called_off: moves.handoffsCalledOff }),
   },
@@ -63,7 +63,7 @@ export const partitionMetrics: readonly Metric[] = [
     type: "histogram",
     help: "Duration of completed handovers, from assignment to change of owner, including the data transfer.",
     labels: [],
-    advice: "Grows with partition size. A higher partition count makes partitions smaller.",
+    advice: "Grows with partition size, so falls with a higher partition count.",
     read: ({ moves }) => one(moves.handoff),
   },
   {
@@ -115,9 +115,9 @@ export const livenessMetrics: readonly Metric[] = [
   {
     name: "ringcache_node_info",
     type: "gauge",
-    help: "Always 1. The labels give the node id, cluster name and release.",
+    help: "Always 1. `platform` is the cluster name.",
     labels: ["node", "platform", "release"],
-    advice: "Two releases indicate an upgrade in progress.",
+    advice: "",
     read: ({ node, platform, release }) => [{ labels: { node, platform, release }, value: 1 }],
   },
   {
@@ -132,10 +132,10 @@ export const livenessMetrics: readonly Metric[] = [
   {
     name: "ringcache_ready",
     type: "gauge",
-    help: "1 if GET /ready would return 200: this node is serving, and its initial rebalancing and replication have finished.",
+    help: "Whether GET /ready would return 200.",
     labels: [],
     advice:
-      "0 during startup, initial rebalancing and shutdown, or while both its store lease and its peer leases are expired.",
+      "0 during startup, initial rebalancing and replication, and shutdown, or while both its store lease and its peer leases are expired.",
     read: ({ ready }) => flag(ready),
   },
   {
@@ -169,15 +169,32 @@ export const livenessMetrics: readonly Metric[] = [
   {
     name: "ringcache_warnings",
     type: "gauge",
-    help: "Current warnings of this node, of any kind.",
+    help: "Current warnings of this node.",
     labels: [],
     advice: "",
     read: ({ warnings }) => one(warnings),
   },
   {
+    name: "ringcache_stalled_seconds_total",
+    type: "counter",
+    help: "Estimated time for which this node's thread couldn't run.",
+    labels: [],
+    advice: "",
+    read: ({ slowness }) => one(slowness.stalledMs / 1_000),
+  },
+  {
+    name: "ringcache_slow_member",
+    type: "gauge",
+    help: "Whether this node's stalls delay others, by likely cause: `cpu_limit`, `event_loop` or `paused`.",
+    labels: ["cause"],
+    advice: "",
+    read: ({ slowness }) =>
+      slownessCauses.map((cause) => ({ labels: { cause }, value: cause === slowness.cause ? 1 : 0 })),
+  },
+  {
     name: "ringcache_certificate_remaining_seconds",
     type: "gauge",
-    help: "Time until the next certificate in each of this node's TLS files expires. Negative after the expiry.",
+    help: "Time until the next certificate in each TLS file expires. Negative afterwards.",
     labels: ["file"],
     advice: "",
     read: ({ certificatesRemainingMs }) =>
@@ -192,7 +209,7 @@ export const livenessMetrics: readonly Metric[] = [
     help: "Time since this node's lease was last renewed.",
     labels: [],
     advice:
-      "Normally at most one heartbeat (1 s). Higher values mean that the coordination store or this process is slow. Past the lease duration, the node may be declared dead.",
+      "Above one heartbeat (1 s), the coordination store or this process is slow. Past the lease duration, the node may be declared dead.",
     read: ({ leaseAgeMs }) => (leaseAgeMs === null ? [] : one(leaseAgeMs / 1_000)),
   },
   {
@@ -238,7 +255,7 @@ export const livenessMetrics: readonly Metric[] = [
   {
     name: "ringcache_suspected_addresses",
     type: "gauge",
-    help: "Live nodes that are unreachable at their advertised addresses, including nodes refused admission for that reason.",
+    help: "Live nodes, admitted or refused, that are unreachable at their advertised addresses.",
     labels: [],
     advice: "",
     read: ({ suspectedAddresses }) => one(suspectedAddresses),
@@ -246,7 +263,7 @@ export const livenessMetrics: readonly Metric[] = [
   {
     name: "ringcache_cluster_under_replicated_partitions",
     type: "gauge",
-    help: "Under-replicated partitions in the cluster, according to this node.",
+    help: "Under-replicated partitions, according to this node.",
     labels: [],
     advice: "",
     read: ({ cluster }) => one(cluster.underReplicated),
@@ -273,7 +290,7 @@ export const linkMetrics: readonly Metric[] = [
   {
     name: "ringcache_clock_skew_seconds",
     type: "gauge",
-    help: "Offset of the peer's wall clock, measured by pings. Positive if the peer is ahead.",
+    help: "How far the peer's wall clock is ahead, measured by pings.",
     labels: ["peer"],
     advice: "",
     read: ({ clocksAheadMs }) =>
@@ -292,7 +309,7 @@ export const linkMetrics: readonly Metric[] = [
     type: "gauge",
     help: "In-flight calls to the peer.",
     labels: ["peer"],
-    advice: "Grows when the peer is slow. The limit is 65,536.",
+    advice: "Grows when the peer is slow, up to 65,536.",
     read: (snapshot) => ofPeers(snapshot, ({ inFlight }) => inFlight),
   },
   {
@@ -308,13 +325,13 @@ export const linkMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Bytes queued for sending to the peer.",
     labels: ["peer"],
-    advice: "Normally near 0. Grows if the network or the peer is slow. Calls are rejected at 64 MiB.",
+    advice: "Grows if the network or the peer is slow. Calls are rejected at 64 MiB.",
     read: (snapshot) => ofPeers(snapshot, ({ queuedBytes }) => queuedBytes),
   },
   {
     name: "ringcache_peer_sent_bytes_total",
     type: "counter",
-    help: "Bytes sent to the peer, including operations, replies, replication and replica syncs.",
+    help: "Bytes sent to the peer, including replica syncs.",
     labels: ["peer"],
     advice: "",
     read: (snapshot) => ofPeers(snapshot, ({ bytesOut }) => bytesOut),
@@ -347,9 +364,9 @@ export const linkMetrics: readonly Metric[] = [
   {
     name: "ringcache_peer_link_losses_total",
     type: "counter",
-    help: "Established links to the peer that were lost.",
+    help: "Links to the peer that were lost.",
     labels: ["peer"],
-    advice: "Expected when the peer restarts. Otherwise, check the network.",
+    advice: "Unless the peer restarted, check the network.",
     read: (snapshot) => ofPeers(snapshot, ({ lostLinks }) => lostLinks),
   },
 ];

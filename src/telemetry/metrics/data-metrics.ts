@@ -78,7 +78,7 @@ export const operationMetrics: readonly Metric[] = [
     help: "Operations waiting for a partition that is moving, activating or without a serving owner.",
     labels: [],
     advice:
-      "Rises briefly during a move. If it persists, check `ringcache_cluster_unowned_partitions`, the lease and the connection to the coordination store.",
+      "If it stays above 0, check `ringcache_cluster_unowned_partitions`, the lease and the connection to the coordination store.",
     read: ({ waiting }) => one(waiting),
   },
 ];
@@ -141,7 +141,7 @@ export const storageMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Entries on this node, in owned partitions and in replicas.",
     labels: ["role"],
-    advice: "Sum `owner` over all nodes for the total number of entries.",
+    advice: "",
     read: ({ owned, backup: replica }) => each("role", { owner: owned.entries, backup: replica.entries }),
   },
   {

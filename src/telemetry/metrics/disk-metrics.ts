@@ -63,7 +63,7 @@ export const diskMetrics: readonly Metric[] = [
   {
     name: "ringcache_disk_full",
     type: "gauge",
-    help: "Whether this node rejects writes that add data because its disk is full.",
+    help: "Whether a full disk makes this node reject writes that add data.",
     labels: [],
     advice: "",
     read: ofDisk(({ isFull }) => flag(isFull)),

@@ -48,8 +48,7 @@ export const processMetrics = {
   },
   [internalErrors.name]: {
     help: internalErrors.help,
-    advice:
-      "Please report it, with the `defect-survived` line that is logged for the first error of each kind.",
+    advice: "The first of each kind is logged as `defect-survived`.",
   },
   [connectionsRefused.name]: {
     help: connectionsRefused.help,
@@ -57,7 +56,7 @@ export const processMetrics = {
   },
   [authFailures.name]: {
     help: authFailures.help,
-    advice: "Indicates an outdated password or a guessing attack. `auth-failed` in the log has the address.",
+    advice: "Indicates an outdated password or a guessing attack.",
   },
   [redisRefusals.name]: {
     help: redisRefusals.help,

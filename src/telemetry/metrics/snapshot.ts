@@ -22,6 +22,16 @@ export interface NamespaceReading {
   readonly waits: number;
 }
 
+export const slownessCauses = ["cpu_limit", "event_loop", "paused"] as const;
+export type SlownessCause = (typeof slownessCauses)[number];
+
+export interface SlownessReading {
+  /** An estimate of the time for which the node's thread couldn't run, since the node became ready. */
+  readonly stalledMs: number;
+  /** The likely cause, while the stalls delay other nodes. Otherwise null. */
+  readonly cause: SlownessCause | null;
+}
+
 /**
  * A node's state and its counters since startup. It is plain data, so it can be sent to another node as JSON.
  */
@@ -52,6 +62,7 @@ export interface NodeSnapshot {
   readonly warnings: number;
   /** By file, the time until its next certificate expires. */
   readonly certificatesRemainingMs: Readonly<Record<string, number>>;
+  readonly slowness: SlownessReading;
   readonly epoch: number;
   /** The time since the lease was last renewed. Null before the first renewal. */
   readonly leaseAgeMs: number | null;

@@ -37,6 +37,7 @@ tests:
       - { series: 'ringcache_log_dropped_total{instance="a"}', values: "7x120" }
       - { series: 'ringcache_defects_total{instance="a"}', values: "7x120" }
       - { series: 'ringcache_warnings{instance="a"}', values: "0x120" }
+      - { series: 'ringcache_slow_member{instance="a",cause="cpu_limit"}', values: "0x120" }
       - { series: 'ringcache_certificate_remaining_seconds{instance="a",file="tls.crt"}', values: "1300000-10x120" }
       # 40 GB of entries that change all the time, and 50 GB free.
       - { series: 'ringcache_disk_full{instance="a"}', values: "0x120" }
@@ -140,6 +141,7 @@ tests:
       - { series: 'ringcache_cluster_on_one_disk_partitions{instance="a"}', values: "0x6 3x240" }
       - { series: 'ringcache_disk_attic_bytes{instance="a"}', values: "0x6 900x240" }
       - { series: 'ringcache_warnings{instance="a"}', values: "0x6 1x240" }
+      - { series: 'ringcache_slow_member{instance="a",cause="paused"}', values: "0x6 1x100 stale 1x138" }
       - { series: 'ringcache_certificate_remaining_seconds{instance="a",file="tls.crt"}', values: "1209700-10x240" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
@@ -158,6 +160,7 @@ tests:
           - { labels: '{alertname="RingcacheClockWrong",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheMemoryFull",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheSlow",severity="warning"}', value: 1 }
+          - { labels: '{alertname="RingcacheSlowMember",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheEventLoopBlocked",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheWrongPasswords",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheConnectionsRefused",severity="warning"}', value: 1 }
