@@ -12,6 +12,7 @@ export { AppWorld } from "./worlds/app-world.ts";
 export { BackedWorld } from "./worlds/backed-world.ts";
 export { DeploymentWorld } from "./worlds/deployment-world.ts";
 export { DiskWorld } from "./worlds/disk-world.ts";
+export { leaseRaceCount, leaseRaces } from "./worlds/lease-races.ts";
 export { NestedWorld } from "./worlds/nested-world.ts";
 export { OperatorWorld } from "./worlds/operator-world.ts";
 export { OrderWorld } from "./worlds/order-world.ts";

@@ -87,8 +87,8 @@ export class ReaderLease extends EventEmitter<LeaseEvents> {
    * the reads that began before its end. While renewals fail, this doesn't wait for the next one.
    */
   async cover(atMs: number): Promise<void> {
-    // The first renewal may have been requested long before.
-    for (let i = 0; i < 2 && this.endsAtMs <= atMs && !this.#hasFailed; i++) await this.#renew();
+    // A renewal in flight may have been requested long before.
+    while (this.endsAtMs <= atMs && !this.#hasFailed) await this.#renew();
     if (this.#hasFailed) this.keep();
   }
 

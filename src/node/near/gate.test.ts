@@ -1,5 +1,5 @@
-import { expect, test } from "vitest";
-import { Gate } from "./gate.ts";
+import { expect, test, vi } from "vitest";
+import { Gate, GatedListener } from "./gate.ts";
 
 test("a long chain of gates opens in order, and a gate with a reader of its own stays closed", () => {
   const opened: number[] = [];
@@ -11,4 +11,15 @@ test("a long chain of gates opens in order, and a gate with a reader of its own 
   expect(opened).toEqual([0, 1]);
   gates[2]!.leave();
   expect(opened).toEqual([...gates.keys()]);
+});
+
+test("a reply fails if its gate, or one that it depends on, was aborted", () => {
+  const [earlier, gate] = [new Gate(() => {}), new Gate(() => {})];
+  earlier.add();
+  gate.dependOn(earlier);
+  const listener = { done: vi.fn(), failed: vi.fn(), waits: () => 0 };
+  new GatedListener(listener, [gate], { waiting: 0 }).done(0, null);
+  earlier.leave(true);
+  expect(listener.done).not.toHaveBeenCalled();
+  expect(listener.failed.mock.calls[0]![1]).toMatchObject({ code: "LINK_LOST", outcome: "unknown" });
 });

@@ -13,7 +13,7 @@ import { isListedAlive, memberOf, type PartitionMap } from "../../ring/partition
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { ReaderLease } from "../leases/reader-lease.ts";
-import { readLeaseMs } from "../protocol/leases.ts";
+import { readLeaseMs, sharedRenewalMs } from "../protocol/leases.ts";
 import { allBuckets, splitBucketId, trackedBucketsMax } from "./near-wire.ts";
 import { newSession, OwnerSession, Source } from "./owner-session.ts";
 import type { ReadHints } from "./read-hints.ts";
@@ -154,7 +154,7 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
     const { lease, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
     if (source === this.#own) this.#renewOwn(nowMs);
-    else if (source?.isOver === false) await lease.cover(nowMs);
+    else if (source?.isOver === false) await lease.cover(nowMs + sharedRenewalMs);
     if (source instanceof OwnerSession) await source.whenConfirmed();
   }
 

@@ -10,7 +10,6 @@
 import { invariant } from "../../base/invariant.ts";
 import { Keyspace } from "../../engine/keyspace/keyspace.ts";
 import { Code, type Request } from "../../engine/keyspace/operation.ts";
-import { selectorsOf } from "../../engine/keyspace/selectors.ts";
 import { execute } from "../../engine/operations/execute.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
@@ -150,12 +149,6 @@ export class ReadableReplica implements ReplicaReads {
     return (
       typeOf(access.flagsOf(ref)) === Type.string && !access.isExpired(ref, wallMs) && !access.isSliding(ref)
     );
-  }
-
-  /** Whether the key's entry has one of these selectors. */
-  hasAny(key: Key, selectors: readonly number[]): boolean {
-    if (selectors.length === 0) return false;
-    return selectorsOf(key.buffer, this.replica.store.tagsOf(key)).some((one) => selectors.includes(one));
   }
 
   submit(request: Request, listener: Pick<Listener, "done">, number: number): void {

@@ -5,12 +5,15 @@
 
 import { type Runtime, type Timer, untilNext, wakeEveryMs } from "../../base/runtime.ts";
 import { Code, type Request } from "../../engine/keyspace/operation.ts";
+import { selectorsOf } from "../../engine/keyspace/selectors.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import { type Member, memberOf } from "../../ring/partition-map/partition-map.ts";
 import { tokenBaseOf } from "../../ring/partition-map/tokens.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
+import type { PartitionStore } from "../../storage/partition-store.ts";
+import type { Key } from "../../storage/span.ts";
 import type { ReaderLease } from "../leases/reader-lease.ts";
 import type { Listener } from "../protocol/answers.ts";
 import type { Replicas } from "../replication/replicas.ts";
@@ -98,16 +101,26 @@ export class ReplicaReader {
   }
 
   /**
-   * Answers a read whose owner is late, and first renews a lapsed lease. For `selectors`, see `SentRequest.atReplica`.
+   * Answers a late read out of its caller's order, as the owner or from a replica, whose lapsed lease is renewed first.
+   * For `selectors`, see `SentRequest.atReplica`.
    * Calls `to` exactly once.
    */
   read(request: Request, partition: number, selectors: readonly number[], to: LateRead): void {
-    const { lease, runtime } = this.#options;
-    const startMs = runtime.monotonicMs();
+    const { lease, partitions, ring, runtime } = this.#options;
     const key = request.keys[0]!;
+    if (ring.serves(partition)) {
+      const owned = partitions.get(partition);
+      if (!owned.isClean(key) || hasSelector(owned.data.store, key, selectors)) to.refused();
+      else owned.submit(request, listenerOf(to), 0, runtime.wallMs());
+      return;
+    }
+    const startMs = runtime.monotonicMs();
     const answer = (): void => {
       const readable = this.leased(partition, startMs);
-      if (readable?.mayRead(key, runtime.monotonicMs()) !== true || readable.hasAny(key, selectors))
+      if (
+        readable?.mayRead(key, runtime.monotonicMs()) !== true ||
+        hasSelector(readable.replica.store, key, selectors)
+      )
         to.refused();
       else readable.submit(request, to, 0);
     };
@@ -205,4 +218,14 @@ export class ReplicaReader {
     const isUsable = replica?.isComplete === true && replica.born !== undefined;
     return isUsable && replica.from === incarnation && replica.session === session;
   }
+}
+
+function hasSelector(store: PartitionStore, key: Key, selectors: readonly number[]): boolean {
+  return (
+    selectors.length > 0 && selectorsOf(key.buffer, store.tagsOf(key)).some((one) => selectors.includes(one))
+  );
+}
+
+function listenerOf(read: LateRead): Listener {
+  return { done: (number, result) => read.done(number, result), failed: () => read.refused() };
 }

@@ -28,6 +28,7 @@ export interface Hedged {
   readonly request: Request;
   readonly partition: number;
   readonly frame: Frame | undefined;
+  readonly isBehind: boolean;
   /** The selectors of the caller's earlier invalidations. Undefined if a write of the caller rules a replica out. */
   passedSelectors(): readonly number[] | undefined;
   /** A replica has answered. */
@@ -66,10 +67,8 @@ export class HedgedReads {
     const hasReplicas = (this.#context.ring.map.assignments[partition]?.replicas.length ?? 0) > 0;
     if (!isRead || request.keys.length !== 1 || !hasReplicas || this.#context.replicas?.isOn !== true)
       return undefined;
-    const hedge = new Hedge(this.#context, operation, nowMs);
-    this.#watched.push(hedge);
-    this.#unanswered++;
-    this.#timer ??= this.#schedule(this.#lateMs);
+    const hedge = new Hedge(this.#context, operation);
+    this.#add(hedge, nowMs);
     return hedge;
   }
 
@@ -94,6 +93,14 @@ export class HedgedReads {
     return Math.min(Math.max(lateFactor * this.#medianMs, lateMsMin), lateMsMax);
   }
 
+  #add(hedge: Hedge, nowMs: number): void {
+    hedge.sinceMs = nowMs;
+    hedge.isWatched = true;
+    this.#watched.push(hedge);
+    this.#unanswered++;
+    this.#timer ??= this.#schedule(this.#lateMs);
+  }
+
   #schedule(delayMs: number): Timer {
     const { runtime } = this.#context;
     // After a stall of this node, replies that are ready to be read come first.
@@ -116,14 +123,17 @@ export class HedgedReads {
     const mayAsk = this.#credit >= 1;
     if (mayAsk && late.length > 0) this.#credit--;
     for (const hedge of late) hedge.isWatched = false;
-    for (const hedge of late) if (!hedge.isOver) hedge.late(mayAsk);
+    for (const hedge of late) {
+      if (!hedge.isOver) hedge.late(mayAsk);
+      if (!hedge.isOver && hedge.hasAlternative) this.#add(hedge, nowMs);
+    }
   }
 }
 
 /** One read's attempts at the replicas, each of which is asked at most once. */
 export class Hedge implements Sendable {
   readonly operation: Hedged;
-  readonly sinceMs: number;
+  sinceMs = 0;
   readonly isWrite = false;
   readonly sequence = 0;
   readonly previous: undefined;
@@ -136,15 +146,14 @@ export class Hedge implements Sendable {
   chainIndex: number | undefined;
   place = 0;
   isOver = false;
-  isWatched = true;
+  isWatched = false;
   readonly #context: HedgeContext;
-  /** The IDs of the replicas that are still to be asked, the next one last. Undefined before the first attempt. */
+  /** The IDs of the nodes that are still to be asked, the next one last. Undefined before the first attempt. */
   #untried: string[] | undefined;
 
-  constructor(context: HedgeContext, operation: Hedged, nowMs: number) {
+  constructor(context: HedgeContext, operation: Hedged) {
     this.#context = context;
     this.operation = operation;
-    this.sinceMs = nowMs;
   }
 
   get partition(): number {
@@ -159,15 +168,22 @@ export class Hedge implements Sendable {
     return this.#untried !== undefined;
   }
 
+  /** Whether another node can be asked if the present attempt is late. */
+  get hasAlternative(): boolean {
+    return this.frame !== undefined && this.#untried!.length > 0;
+  }
+
   /** Ends with a call of `answered` or `notAnswered`, perhaps in this tick. */
   start(): void {
     const { ring, runtime } = this.#context;
-    const { replicas } = ring.map.assignments[this.partition]!;
+    const { owner, replicas } = ring.map.assignments[this.partition]!;
     this.request = plainReadOf(this.operation.request as Operation);
     this.atReplica = this.operation.passedSelectors();
     this.deadlineAtMs = runtime.monotonicMs() + ring.config.requestDeadlineMs;
     // A former owner is listed first, and is the last to get the right to read.
-    const inOrder = replicas.toSorted((a, b) => Number(a === ring.nodeId) - Number(b === ring.nodeId));
+    // The owner can answer a read that only waits for the caller's writes of other keys.
+    const holders = this.operation.isBehind ? [owner, ...replicas] : replicas;
+    const inOrder = holders.toSorted((a, b) => Number(a === ring.nodeId) - Number(b === ring.nodeId));
     this.#untried = this.atReplica === undefined ? [] : inOrder;
     this.#askNext();
   }
@@ -175,8 +191,12 @@ export class Hedge implements Sendable {
   /** Either the owner or a replica has taken too long. */
   late(mayAsk: boolean): void {
     (this.hasStarted ? this.frame : this.operation.frame)?.markLate();
-    if (this.hasStarted) this.operation.notAnswered();
-    else if (mayAsk) this.start();
+    if (mayAsk && !this.hasStarted) this.start();
+    else if (mayAsk && this.hasAlternative) this.#askNext();
+    else {
+      this.#untried = [];
+      this.operation.notAnswered();
+    }
   }
 
   done(_number: number, result: Result, node?: string): void {

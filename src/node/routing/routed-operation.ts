@@ -4,9 +4,9 @@
  */
 
 import { RingcacheError } from "../../base/errors.ts";
-import type { Request } from "../../engine/keyspace/operation.ts";
+import { Code, type Request } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
-import { atomicBatchSizeBytesMax, changesValue, mayChange } from "../../engine/operations/execute.ts";
+import { atomicBatchSizeBytesMax, mayChange } from "../../engine/operations/execute.ts";
 import { selectorsIn } from "../../engine/operations/invalidate.ts";
 import { Path } from "../../telemetry/metrics/operations.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
@@ -65,6 +65,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
   #hedge: Hedge | undefined;
   /** It was sent with a later write of its key, which a replica may have by now. Only the owner keeps its result. */
   #isOvertaken = false;
+  #wasFramed = false;
   #state: State = "new";
   /** The owner has asked for a message of its own. */
   #isAlone = false;
@@ -155,8 +156,8 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
   passedSelectors(): readonly number[] | undefined {
     const selectors = new Set<number | undefined>();
     let count = 0;
-    for (const { hash, request } of this.#order!.earlier(this)) {
-      if (++count > passedMax || (hash === this.hash && changesValue(request))) return undefined;
+    for (const { hash, isWrite, request } of this.#order!.earlier(this)) {
+      if (++count > passedMax || (hash === this.hash && isWrite)) return undefined;
       if (hash === undefined) for (const selector of selectorsIn(request)) selectors.add(selector);
     }
     const isUnknown = selectors.has(undefined) || selectors.size > passedMax;
@@ -166,7 +167,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
   answered(result: Result, node: string | undefined): void {
     const client = this.#client;
     if (this.#isOvertaken) this.notAnswered();
-    else if (this.isWrite && (this.sequence > 0 || this.frame !== undefined)) {
+    else if (this.request.code === Code.load && this.#wasFramed) {
       // The load goes on without its caller.
       this.#client = new UnwantedLoad(this.#router, this.request);
       this.#mayReadReplica = false;
@@ -206,7 +207,8 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
       this.#refuse("OPERATION_TOO_LARGE", ring.nodeId);
     else {
       this.#enter("framed");
-      if (previous !== undefined && changesValue(this.request)) this.#overtake();
+      this.#wasFramed = true;
+      if (previous !== undefined && this.isWrite) this.#overtake();
       lane.add(this, recordBytes, isChained);
       wake(this.next);
     }

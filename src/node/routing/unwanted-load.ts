@@ -25,9 +25,8 @@ export class UnwantedLoad implements Answer {
 
   defer(): void {}
 
-  /** The call that is in flight still has the caller's shorter deadline. */
   extendDeadline(): boolean {
-    return this.#router.runtime.monotonicMs() < this.deadlineAtMs;
+    return false;
   }
 
   waits(): number {

@@ -1,5 +1,6 @@
 // @ts-check
 import { backed } from "./backed.mjs";
+import { leases } from "./leases.mjs";
 import { loads } from "./loads.mjs";
 import { persistence } from "./persistence.mjs";
 import { readers } from "./readers.mjs";
@@ -15,6 +16,7 @@ export const mutants = {
   ...replication,
   ...loads,
   ...backed,
+  ...leases,
   ...readers,
   ...persistence,
   ...transactions,

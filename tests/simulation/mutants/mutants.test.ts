@@ -16,6 +16,7 @@ import {
   DeploymentWorld,
   DiskWorld,
   disableDiagnostics,
+  leaseRaces,
   NestedWorld,
   OperatorWorld,
   OrderWorld,
@@ -49,6 +50,7 @@ type World =
   | "one disk"
   | "one disk with bit rot"
   | "tag races"
+  | "lease races"
   | "slow cleanup"
   | "unreported failure";
 
@@ -85,7 +87,7 @@ const bugs: Record<Bug, Found> = {
   overtakeOnRetry: { profile: "pipelines", seeds: 100 },
   forgetUnchanged: { profile: "pipelines", seeds: 100, first: 4 },
   readWithoutLease: { profile: "replicaReads", seeds: 100, first: 13 },
-  dropWhileLeased: { profile: "droppedReplicas", seeds: 100, first: 54 },
+  dropWhileLeased: { profile: "lease races", seeds: 120, first: 6 },
   readDirtyKey: { profile: "unevenReplicas", seeds: 200, first: 34 },
   visibleUnderLock: { profile: "transactions", seeds: 100, first: 10 },
   replicaReadOvertakes: { profile: "replicaReads", seeds: 100 },
@@ -100,7 +102,7 @@ const bugs: Record<Bug, Found> = {
   noMatchBeforeReaders: { profile: "tag races", seeds: 20 },
   markerSparesReaders: { profile: "applications", seeds: 20, first: 2 },
   ackBeforeReaders: { profile: "tag races", seeds: 20 },
-  ignoreReaders: { profile: "quickFailovers", seeds: 150, first: 73 },
+  ignoreReaders: { profile: "lease races", seeds: 120, first: 5 },
   ignoreClients: { profile: "clientNearCaches", seeds: 300, first: 79 },
   keepOvertakenEntry: { profile: "nearCaches", seeds: 10 },
   nearWithoutLease: { profile: "nearCaches", seeds: 60, first: 13 },
@@ -109,6 +111,18 @@ const bugs: Record<Bug, Found> = {
   ackBeforeInvalidating: { profile: "threads", seeds: 20, first: 2 },
   deadThreadIsDeadProcess: { profile: "deadThreads", seeds: 100, first: 2 },
   nearReadOvertakes: { profile: "threads", seeds: 40, first: 2 },
+  noteWithoutWait: { profile: "lease races", seeds: 120, first: 1 },
+  ignoreNote: { profile: "lease races", seeds: 120, first: 1 },
+  noteToOneSponsor: { profile: "lease races", seeds: 120, first: 2 },
+  unconfirmedSponsor: { profile: "lease races", seeds: 120, first: 3 },
+  crashEndsLeases: { profile: "lease races", seeds: 120, first: 4 },
+  revokeWithoutNotes: { profile: "lease races", seeds: 120, first: 5 },
+  hedgeOvertakesWrite: { profile: "lease races", seeds: 120, first: 7 },
+  hedgeOvertakesMarker: { profile: "lease races", seeds: 120, first: 8 },
+  hedgeAfterLaterWrite: { profile: "lease races", seeds: 120, first: 9 },
+  keepLateToken: { profile: "lease races", seeds: 120, first: 10 },
+  overtakeLapsedHit: { profile: "lease races", seeds: 120, first: 11 },
+  readPastMarker: { profile: "lease races", seeds: 120, first: 12 },
   acceptOldToken: { profile: "applications", seeds: 10 },
   ignoreOvertaken: { profile: "applications", seeds: 5 },
   ignoreInvalidated: { profile: "applications", seeds: 5 },
@@ -212,6 +226,7 @@ async function fails(profile: World, seed: number): Promise<boolean> {
   if (profile === "deployments") return (await new DeploymentWorld(seed).run()).length > 0;
   if (profile === "operator") return (await new OperatorWorld(seed).run()).length > 0;
   if (profile === "transactions") return (await new TransactionWorld(seed).run()).length > 0;
+  if (profile === "lease races") return (await leaseRaces(seed)).length > 0;
   if (profile === "tag races") return (await tagRaces(seed)).length > 0;
   if (profile === "slow cleanup") return (await slowJournalCleanup(seed)).length > 0;
   if (profile === "unreported failure") return (await unreportedDiskFailure(seed)).length > 0;
@@ -231,6 +246,7 @@ test.each(Object.keys(mutants) as Bug[])("the simulator finds the mutant %s", as
     }
   }
   expect(found, `not found within ${seeds} seeds`).toBeDefined();
+  if (found !== first) console.log(`FIRST ${bug} ${found}`);
   activeMutant.name = undefined;
   const run = `${profile} ${found}`;
   if (sound.has(run)) return;

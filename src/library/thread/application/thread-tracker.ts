@@ -4,7 +4,7 @@ import type { Request } from "../../../engine/keyspace/operation.ts";
 import { selectorsOf } from "../../../engine/keyspace/selectors.ts";
 import { changesValue } from "../../../engine/operations/execute.ts";
 import { hashInPlace } from "../../../node/near/near-wire.ts";
-import { hitReportEveryMs, readLeaseMs } from "../../../node/protocol/leases.ts";
+import { hitReportEveryMs, sharedRenewalMs } from "../../../node/protocol/leases.ts";
 import { hashOf, libraryCaller } from "../../../node/routing/key-order.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import type { ReuseCounts } from "../../near/near-admission.ts";
@@ -92,7 +92,7 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
   whenLeased(partition: number): Promise<void> {
     const askedAtMs = this.#runtime.monotonicMs();
     const running = this.#renewals.get(partition);
-    if (running !== undefined && askedAtMs - running.askedAtMs < readLeaseMs / 4) return running.ended;
+    if (running !== undefined && askedAtMs - running.askedAtMs < sharedRenewalMs) return running.ended;
     const forget = (): void => void this.#renewals.delete(partition);
     const ended = this.#renew(partition).then(forget, forget);
     this.#renewals.set(partition, { askedAtMs, ended });
