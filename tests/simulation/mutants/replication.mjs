@@ -60,7 +60,11 @@ export const replication = {
   ],
   /** An owner commits without a dropped replica that may still answer reads. */
   dropWhileLeased: [
-    { file: "node/partition-host/cache-host.ts", code: "owned.follow(pending);", becomes: "" },
+    {
+      file: "node/partition-host/cache-host.ts",
+      code: "!revocations.hasDeparted(stream.to)",
+      becomes: "false",
+    },
   ],
   /** A replica shows a write that its owner hasn't declared visible. */
   readDirtyKey: [

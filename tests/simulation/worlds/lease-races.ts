@@ -120,6 +120,7 @@ const races: Record<string, (race: Race) => Promise<void>> = {
     await race.writeWhileReading();
   },
   async "the sponsors crash just after a renewal"(race) {
+    race.cluster.cutFromStore(race.reader.id);
     race.cut(race.owner, race.reader);
     for (const node of race.sponsors)
       if (node !== race.owner && node !== race.replica) race.cluster.kill(node);
@@ -132,15 +133,12 @@ const races: Record<string, (race: Race) => Promise<void>> = {
     await race.writeWhileReading();
   },
   async "a replica doesn't learn that it was dropped"(race) {
-    const cache = race.replica.library!;
-    const { cache: node } = race.replica;
-    const isListed = (): boolean =>
-      race.owner.cache!.ring.map.assignments[0]!.replicas.includes(node!.nodeId);
-    race.cut(race.owner, race.replica);
+    const { cluster, owner, replica } = race;
+    await race.read(replica.library!, 500);
+    race.cut(owner, replica);
     // Its lease in the store must outlast the drop.
-    await race.read(cache, 1_000);
-    if (isListed()) race.cluster.cutFromStore(race.replica.id);
-    await race.writeWhileReading(cache, 5_000);
+    race.sim.schedule(race.sim.random.between(1_500, 3_000), () => cluster.cutFromStore(replica.id));
+    await race.writeWhileReading(replica.library!, 7_000);
   },
   async "a late read follows the caller's write"(race) {
     const cache = race.besidePausedOwner();
@@ -180,10 +178,10 @@ const races: Record<string, (race: Race) => Promise<void>> = {
   },
   async "a marker hasn't reached the replica"(race) {
     const { cluster, owner, replica } = race;
-    await race.settle(owner.library!.set("unread", "0", { tags: ["other"] }));
+    await race.settle(owner.library!.set("unread", "0"));
     cluster.network.cutOneWay(owner.id, replica.id);
-    void owner.library!.invalidateTag("other").catch(() => {});
-    await race.wait(20);
+    void owner.library!.clear().catch(() => {});
+    await race.wait(race.sim.random.pick([0, 1, 20]));
     let isGone = false;
     void owner.library!.has("unread").then(
       (has) => (isGone = !has),
