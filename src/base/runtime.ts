@@ -164,7 +164,7 @@ export function untilNext(runtime: Runtime, everyMs: number, offsetMs = 0): numb
   return leftMs < everyMs / 8 ? leftMs + everyMs : leftMs;
 }
 
-/** A node that is in use wakes at the multiples of this time, to renew its near-cache leases. */
+/** A node that is in use wakes at the multiples of this time, to renew its read lease. */
 export const wakeEveryMs: number = 1_000 / 3;
 
 /**

@@ -5,7 +5,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { NextRun } from "../base/next-run.ts";
 import { type Runtime, raceTimeout, settledWithin, sleep } from "../base/runtime.ts";
-import { ResumeGuard } from "../library/near/resume-guard.ts";
+import { ResumeGuard } from "../node/leases/resume-guard.ts";
 
 /** Once reads have waited this long for a catch-up, it counts as failed until it ends. */
 const waitMsMax = 1_000;

@@ -9,6 +9,7 @@
 import { ownString } from "../../base/own-string.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { copyOfFound, type Found, isNegative } from "../../engine/operations/types/entries.ts";
+import { ResumeGuard } from "../../node/leases/resume-guard.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import { type Codec, isPacked, type Retained } from "../encoding/codec.ts";
@@ -21,7 +22,6 @@ import { LapsedHits } from "./lapsed-hits.ts";
 import type { NearAdmission } from "./near-admission.ts";
 import { type Content, Detail, type Group, NearEntry, type Registry } from "./near-entry.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "./near-tracker.ts";
-import { ResumeGuard } from "./resume-guard.ts";
 
 /** The overhead of a Buffer with memory of its own. */
 const bufferBytes = 200;

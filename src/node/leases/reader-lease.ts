@@ -144,13 +144,14 @@ export class ReaderLease extends EventEmitter<LeaseEvents> {
     const self = memberOf(map, nodeId);
     const ownMachine = self === undefined ? config.machine : machineOf(self);
     const rankOf = (member: Member): number =>
-      (relay.reaches(member) ? 0 : 8) +
-      (member.leaving ? 4 : 0) +
-      (machineOf(member) === ownMachine ? 2 : 0) +
+      (relay.reaches(member) ? 0 : 4) +
+      (member.leaving ? 2 : 0) +
       (this.sponsors.includes(member.incarnation) ? 0 : 1) +
       this.#runtime.random();
-    const best = livingMembers(map)
-      .filter(({ id }) => id !== nodeId)
+    const others = livingMembers(map).filter(({ id }) => id !== nodeId);
+    // A sponsor that is suspended with this node would go on granting leases after both were declared dead.
+    const elsewhere = others.filter((member) => machineOf(member) !== ownMachine);
+    const best = (elsewhere.length > 0 ? elsewhere : others)
       .map((member) => ({ member, rank: rankOf(member) }))
       .sort((a, b) => a.rank - b.rank)
       .slice(0, sponsorsMax)

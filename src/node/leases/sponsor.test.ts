@@ -1,5 +1,5 @@
 import { EventEmitter } from "node:events";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { decodeGrant, encodeRenewal } from "./lease-wire.ts";
 import { Sponsor } from "./sponsor.ts";
@@ -12,6 +12,7 @@ function start() {
   const ring = Object.assign(new EventEmitter(), {
     map: { members: [self] },
     state: "open",
+    config: { leaseMs: 3_000 },
     leaseLeftMs: 3_000,
     departed: () => departed,
     peers: { self, handle: (_kind: number, handler: typeof serve) => (serve = handler) },
@@ -41,6 +42,15 @@ test("a reader that was declared dead while its machine was suspended gets no le
   departed.add("r1");
   ring.emit("clients");
   expect(renew().leaseMs).toBe(0);
+});
+
+test("a sponsor whose machine has resumed grants nothing until its old lease in the store has ended", async () => {
+  const { renew, runtime } = start();
+  await runtime.advance(10);
+  vi.spyOn(runtime, "wallMs").mockImplementation(() => runtime.monotonicMs() + 2 ** 42);
+  expect(renew().leaseMs).toBe(0);
+  await runtime.advance(3_000);
+  expect(renew().leaseMs).toBe(500);
 });
 
 test("notes are merged, and come with every lease until the reader has confirmed the last", async () => {

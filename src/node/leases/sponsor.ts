@@ -9,6 +9,7 @@ import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { driftFactor, readLeaseMs } from "../protocol/leases.ts";
 import { type AddressedNote, decodeNote, decodeRenewal, encodeGrant, type Grant } from "./lease-wire.ts";
+import { ResumeGuard } from "./resume-guard.ts";
 
 interface Sponsored {
   /** When the reader's latest lease has certainly ended, on the monotonic clock. */
@@ -24,11 +25,14 @@ export class Sponsor {
   readonly #runtime: Runtime;
   /** By incarnation. Notes are also kept for a reader that has other sponsors, because it may choose this one next. */
   readonly #readers = new Map<string, Sponsored>();
+  /** After a suspension of this machine, its lease in the store only seems to last. */
+  readonly #resumes: ResumeGuard;
   #departed: ReadonlySet<string> = new Set();
 
   constructor(ring: Ring, runtime: Runtime) {
     this.#ring = ring;
     this.#runtime = runtime;
+    this.#resumes = new ResumeGuard(runtime, ring.config.leaseMs);
     ring.peers.handle(PeerKind.renewal, (request) =>
       request.reply(encodeGrant(this.#grant(request.from, decodeRenewal(request.payload)))),
     );
@@ -56,9 +60,11 @@ export class Sponsor {
     const leaseMs = Math.floor(Math.min(ring.leaseLeftMs / driftFactor, readLeaseMs));
     // A reader whose machine was suspended may not know that it was declared dead.
     if (!isListed || leaseMs <= 0 || this.#departed.has(reader.incarnation)) return { leaseMs: 0 };
+    const nowMs = this.#runtime.monotonicMs();
+    if (!this.#resumes.trustsLeases(nowMs)) return { leaseMs: 0 };
     const sponsored = this.#of(reader.incarnation);
     const { version, sessions, partitions } = sponsored;
-    sponsored.endsAtMs = Math.max(sponsored.endsAtMs, this.#runtime.monotonicMs() + leaseMs * driftFactor);
+    sponsored.endsAtMs = Math.max(sponsored.endsAtMs, nowMs + leaseMs * driftFactor);
     if (appliedVersion !== version)
       return { leaseMs, notes: { version, sessions: [...sessions], partitions: [...partitions] } };
     if (sessions.size > 0) sessions.clear();

@@ -46,6 +46,7 @@ beforeEach(() => {
     nodeId: "a",
     incarnation: "a1",
     state: "open",
+    config: { leaseMs: 3_000 },
     get map() {
       return map;
     },

@@ -3,7 +3,7 @@
  * seem to last. The only sign is that the wall clock has jumped ahead, which not all hypervisors arrange at once.
  */
 import type { Runtime } from "../../base/runtime.ts";
-import { readLeaseMs } from "../../node/protocol/leases.ts";
+import { readLeaseMs } from "../protocol/leases.ts";
 
 /** Reading the wall clock for every hit would slow hits down. */
 const checkEveryMs = 1;
