@@ -146,6 +146,7 @@ export class TlsTransport implements Transport {
   readonly #certificates: LiveFiles<Certificates> | undefined;
   /** For outbound connections. */
   #context: SecureContext | undefined;
+  #secretContext: SecureContext | undefined;
 
   constructor({ protection, certificates, secrets }: TlsTransportOptions) {
     this.protection = protection;
@@ -221,10 +222,13 @@ export class TlsTransport implements Transport {
   #clientOptions({ platform, secrets, protection, names }: ConnectSecurity): ConnectionOptions {
     const [secret] = secrets;
     if (protection === "secret") {
-      return {
+      this.#secretContext ??= createSecureContext({
         ciphers: secretCipher,
         maxVersion: "TLSv1.2",
         ca: noAuthorities,
+      });
+      return {
+        secureContext: this.#secretContext,
         pskCallback: () => ({ psk: keyOf(secret!), identity: identityOf(platform, secret!) }),
         checkServerIdentity: () => undefined,
       };
