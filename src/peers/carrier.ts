@@ -50,6 +50,7 @@ export function deliverAnswer(
   const handler = type === FrameType.partial ? calls.find(callId) : calls.take(callId);
   if (handler === undefined)
     throw new RingcacheError("FRAME_INVALID", `a reply to the unknown call ${callId}`);
+  calls.answers++;
   try {
     if (type === FrameType.reply) handler.reply(payload);
     else if (type === FrameType.partial) handler.partial?.(payload);

@@ -38,12 +38,18 @@ export interface DialOwner {
   opened(): void;
   /** A reply, partial reply or refusal has arrived. */
   answer(type: FrameType, callId: number, payload: Buffer): void;
+  /**
+   * The timeout has passed on an accepted connection. With this method, the handshake continues for up to
+   * {@link handshakeTimeoutsMax} timeouts, because a new one would only add to a slow peer's work.
+   */
+  overdue?(error: Error): void;
   /** At most once, and not after `destroy` or `end`. */
   ended(end: DialEnd, error: Error | undefined): void;
 }
 
 /** When a process exits, the kernel closes all its connections within this time, even under load. */
 const lingerMs = 500;
+const handshakeTimeoutsMax = 5;
 
 export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   readonly writer: FrameWriter;
@@ -53,7 +59,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   readonly #stream: ByteStream;
   readonly #decoder: FrameDecoder;
   readonly #intake: LinkIntake;
-  readonly #timeout: Timer;
+  #timeout: Timer;
   readonly #secret: KeyObject;
   /** The hello message as sent, kept because the welcome's MAC covers it. */
   readonly #hello: Buffer;
@@ -79,12 +85,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     const hello = { clusterName, from: self, to: peer, protocols };
     this.#secret = secrets[0]!;
     this.#hello = encodeHello(this.#secret, hello, runtime.randomBytes(randomBytes));
-    this.#timeout = runtime.after(timeoutMs, () => {
-      // Read pending input first, so that a stall of this event loop isn't mistaken for a silent peer.
-      runtime.soon(() => {
-        if (!this.#open) this.#finish("lost", new Error(`no answer within ${timeoutMs} ms`));
-      });
-    });
+    this.#timeout = this.#armTimeout(timeoutMs, 1);
     const wanted = {
       protection: protections.towards(peer),
       names: [peer.id, peer.host],
@@ -193,6 +194,20 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     this.writer.finish();
     this.#stop();
     this.#stream.end();
+  }
+
+  #armTimeout(timeoutMs: number, count: number): Timer {
+    const { runtime } = this.#context;
+    const expire = (): void => {
+      if (this.#open || this.#over) return;
+      const error = new Error(`no answer within ${count * timeoutMs} ms`);
+      if (this.isConnected && this.#owner.overdue !== undefined && count < handshakeTimeoutsMax) {
+        this.#timeout = this.#armTimeout(timeoutMs, count + 1);
+        this.#owner.overdue(error);
+      } else this.#finish("lost", error);
+    };
+    // Read pending input first, so that a stall of this event loop isn't mistaken for a silent peer.
+    return runtime.after(timeoutMs, () => runtime.soon(expire));
   }
 
   #welcome(payload: Buffer): void {

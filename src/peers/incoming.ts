@@ -33,8 +33,8 @@ import { RequestGate } from "./request-gate.ts";
 import { Requests, type RequestsOwner } from "./requests.ts";
 import type { ByteStream, CloseReason, StreamHandlers } from "./transport.ts";
 
-/** How long a connection may stay unauthenticated. */
-export const authenticationTimeoutMs = 2_000;
+/** How long a connection may stay unauthenticated. A throttled process can need seconds for its first handshakes. */
+export const authenticationTimeoutMs = 10_000;
 
 export interface IncomingOwner {
   authenticated(link: IncomingLink): void;

@@ -92,6 +92,16 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     return this.#writer !== undefined;
   }
 
+  /** Whether the peer's machine has accepted the connection, even if its process hasn't answered yet. */
+  get isConnected(): boolean {
+    return this.#dial?.isConnected === true;
+  }
+
+  /** Rises with each answer to a call, and changes with the connection. */
+  get answers(): number {
+    return this.#pending.answers;
+  }
+
   get inFlight(): number {
     return this.#pending.waiting;
   }
@@ -257,6 +267,13 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     const { linkEvent } = this.#context;
     this.#dial!.linger(() => linkEvent(this.peer, "closed"));
     this.ended("lost", new Error("the connection that carried its calls was closed"));
+  }
+
+  /** Fails the waiting calls, so that they can take another route. */
+  overdue(cause: Error): void {
+    const why = `can't reach ${this.peer.id} at ${formatAddress(this.peer)}: ${cause.message}`;
+    this.#failAll(0, "PEER_UNREACHABLE", why, { cause });
+    this.#context.linkEvent(this.peer, "down");
   }
 
   ended(end: DialEnd, error: Error | undefined): void {

@@ -252,6 +252,11 @@ export class Peers implements IncomingOwner {
     return this.#outgoing.get(keyOf(peer))?.inFlight ?? 0;
   }
 
+  /** A counter that changes when `peer` answers a call. Its own requests don't count, as a link can be cut one way. */
+  answersFrom(peer: PeerAddress): number {
+    return this.#outgoing.get(keyOf(peer))?.answers ?? 0;
+  }
+
   /**
    * Calls `fn` at the end of this tick, just before the frames for `peer` are sent, so that its calls to
    * `peer` join the same write.
@@ -317,6 +322,11 @@ export class Peers implements IncomingOwner {
   /** Whether this node's link to the peer is open. */
   isUp(peer: PeerAddress): boolean {
     return this.#outgoing.get(keyOf(peer))?.up === true;
+  }
+
+  /** Whether the peer's address has accepted this node's current connection. If so, a timeout means that it is slow. */
+  isConnected(peer: PeerAddress): boolean {
+    return this.#outgoing.get(keyOf(peer))?.isConnected === true;
   }
 
   /** Opens a new connection to check whether exactly this incarnation of `peer` answers at its address. */

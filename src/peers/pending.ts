@@ -21,6 +21,8 @@ export interface EndedCall {
 }
 
 export class PendingCalls {
+  /** The replies, partial replies and refusals that have arrived. */
+  answers = 0;
   readonly #max: number;
   /** Undefined: the slot is free. */
   readonly #handlers: (CallHandler | undefined)[] = [];
