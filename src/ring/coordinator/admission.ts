@@ -2,7 +2,7 @@
  * Decides whether a joining node may become a member. An unreachable member could neither hold replicas nor
  * hand partitions over. So before a node is added to the map, two members (or all, if there are fewer) must
  * connect to its advertised address, and it must connect back to theirs. If that fails, the coordinator
- * publishes the reason in its own member record and retries later.
+ * publishes the reason in its own member record and retries later. A check that was merely slow is only logged.
  */
 
 import { EventEmitter } from "node:events";
@@ -15,7 +15,7 @@ import type { Log } from "../../telemetry/log.ts";
 import { kindMismatchOf, linkMismatchOf, releaseMismatchOf } from "../decisions/compatibility.ts";
 import type { Refusal } from "../membership/member-record.ts";
 import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
-import type { Connectivity } from "./connectivity.ts";
+import { type Connectivity, isSlow, slowReason } from "./connectivity.ts";
 
 const witnessesMin = 2;
 /** The maximum number of members that test a newcomer before it is refused. */
@@ -131,7 +131,7 @@ export class MemberAdmission extends EventEmitter<AdmissionEvents> {
     // just died.
     if (sentence !== application.why && (mismatch !== "" || delayMs >= reportFromMs)) {
       log.warn({ event: "member-refused", member: id, address: formatAddress(newcomer) }, sentence);
-      this.#setRefusal(newcomer, { incarnation, why: sentence });
+      this.#setRefusal(newcomer, isSlow(why) ? undefined : { incarnation, why: sentence });
       this.emit("changed");
       application.why = sentence;
     }
@@ -171,8 +171,10 @@ export class MemberAdmission extends EventEmitter<AdmissionEvents> {
         if (answer === "") passed++;
         else reasons.push(answer);
       }
+      // More witnesses would only add handshakes to a slow newcomer's work.
+      if (answers.includes(slowReason(newcomer))) return slowReason(newcomer);
     }
-    return passed >= wanted ? "" : reasons[0]!;
+    return passed >= wanted ? "" : (reasons.find(isSlow) ?? reasons[0]!);
   }
 
   #setRefusal({ incarnation }: PeerIdentity, refusal?: Refusal): void {

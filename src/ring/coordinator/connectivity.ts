@@ -9,14 +9,18 @@ import { PeerKind } from "../rpc/peer-kinds.ts";
 const checkTimeoutMs = 3_000;
 const dialBackTimeoutMs = 1_500;
 
+/** Starts the reason of a check that timed out on an accepted connection. */
+const slowPrefix = "the connectivity check timed out";
+
 const probeDescriptions = {
   refused: "connection refused",
   replaced: "another node answers there",
   silent: "no answer",
+  rejected: "no answer",
 } as const;
 
 export interface ConnectivityOptions {
-  readonly peers: Pick<Peers, "handle" | "requestPromise" | "probe">;
+  readonly peers: Pick<Peers, "handle" | "requestPromise" | "identify" | "isUp" | "isConnected">;
   /** The command-line flags that select this cluster, for the commands that messages suggest. */
   readonly clusterFlags: string;
   self(): PeerAddress;
@@ -30,7 +34,9 @@ export class Connectivity {
     const { peers } = options;
     peers.handle(PeerKind.dialBack, (request) => {
       const member = decode(request.payload);
-      void peers.probe(member, dialBackTimeoutMs).then((found) => request.reply(Buffer.from(found)));
+      // An open link is the same proof, and a slow node may never finish a new handshake in time.
+      if (peers.isUp(member)) return request.reply(Buffer.from("alive"));
+      void peers.identify(member, dialBackTimeoutMs).then((found) => request.reply(Buffer.from(found)));
     });
     peers.handle(PeerKind.meet, (request) => {
       void this.check(decode(request.payload)).then((why) => request.reply(Buffer.from(why)));
@@ -48,19 +54,33 @@ export class Connectivity {
     try {
       found = String(await peers.requestPromise(newcomer, PeerKind.dialBack, encode(own), checkTimeoutMs));
     } catch (error) {
+      if (this.#timedOut(newcomer, error)) return slowReason(newcomer);
       return `${own.id} ${messageOf(error)}. ${this.advice(newcomer, own, isTrustError(error))}`;
     }
     if (found === "alive") return "";
+    if (found === "unresponsive") return slowReason(own);
     const what = probeDescriptions[found as keyof typeof probeDescriptions] ?? found;
     return `it can't reach ${own.id} at ${formatAddress(own)}: ${what}. ${this.advice(newcomer, own)}`;
   }
 
-  /** Has `witness` run {@link check}. Rejects if the witness can't be asked. */
+  /** Has `witness` run {@link check}. Rejects if the witness is unreachable. */
   async checkFrom(witness: PeerAddress, newcomer: PeerAddress): Promise<string> {
     const { peers, self } = this.#options;
     if (witness.incarnation === self().incarnation) return await this.check(newcomer);
     const timeoutMs = checkTimeoutMs + dialBackTimeoutMs;
-    return String(await peers.requestPromise(witness, PeerKind.meet, encode(newcomer), timeoutMs));
+    try {
+      return String(await peers.requestPromise(witness, PeerKind.meet, encode(newcomer), timeoutMs));
+    } catch (error) {
+      if (this.#timedOut(witness, error)) return slowReason(witness);
+      throw error;
+    }
+  }
+
+  #timedOut(peer: PeerAddress, error: unknown): boolean {
+    const code = error instanceof RingcacheError ? error.code : "";
+    return (
+      (code === "DEADLINE_EXCEEDED" || code === "PEER_UNREACHABLE") && this.#options.peers.isConnected(peer)
+    );
   }
 
   /** Advises the operator on a failed check, without a final period. Names both nodes, as either may be at fault. */
@@ -73,6 +93,19 @@ export class Connectivity {
       `If ${member.id} doesn't belong in this cluster, run \`ringcache remove ${member.id} ${this.#options.clusterFlags}\``
     );
   }
+}
+
+/** The result of a check in which `node` accepted the connection, but didn't answer in time. */
+export function slowReason(node: PeerAddress): string {
+  return (
+    `${slowPrefix}: ${node.id} at ${formatAddress(node)} accepts connections, but doesn't answer in time. ` +
+    "Check the load and the CPU limits of both nodes, and that no other program listens there"
+  );
+}
+
+/** Whether a check failed only because a node is slow, which says nothing against its address. */
+export function isSlow(reason: string): boolean {
+  return reason.startsWith(slowPrefix);
 }
 
 /** Whether a connection reached the right address, but failed because the secrets or certificates differ. */

@@ -1,6 +1,7 @@
 /** Checks a joining node's connections with the members, and keeps the evidence for {@link decideEligibility}. */
 import { sleep } from "../../base/runtime.ts";
 import type { About } from "../../config/release.ts";
+import { isSlow, slowReason } from "../coordinator/connectivity.ts";
 import { provisionalMarkOf } from "../decisions/claimants.ts";
 import {
   countMachines,
@@ -19,6 +20,10 @@ import type { Context } from "./context.ts";
 /** The renewals that prove unreachable members to be running. A single one could be a crashed member's, seen late. */
 const renewalsMin = 2;
 const roundsPerHeartbeat = 4;
+/** The number of random nodes that one round asks. */
+const sampleSize = 3;
+/** Slow checks count as failed after this many leases, because a proxy may accept connections that lead nowhere. */
+const slowLeasesMax = 10;
 /** Up to this age, a provisional cluster counts as recent. */
 const recentMs = 300_000;
 
@@ -48,6 +53,8 @@ export class Candidacy {
   /** Whether a member has renewed since the last failed check. */
   #hasRenewed: (() => boolean) | undefined;
   #renewals = 0;
+  /** The reason of the last check, and since when checks have been slow; undefined unless it was. */
+  #slow: { readonly why: string; readonly sinceMs: number } | undefined;
   #wasMember = false;
   #isWatching = false;
 
@@ -66,9 +73,10 @@ export class Candidacy {
     if (!this.isOutsider) return "";
     const member = this.#history.unreached!.members.find((one) => !this.#removedMembers.includes(one))!;
     const { self } = this.#context.membership;
+    const advice = this.#slow?.why.replace(/^t/, "T") ?? this.#context.connectivity.advice(self, member);
     return (
       `${self.id} has seen running members that it has no two-way connection with, so it can't join them. ` +
-      `${this.#context.connectivity.advice(self, member)}. If this persists after the members have stopped, restart ${self.id}.`
+      `${advice}. If this persists after the members have stopped, restart ${self.id}.`
     );
   }
 
@@ -179,25 +187,36 @@ export class Candidacy {
   /** Sleeps until the next round of checks, and returns whether this node is still joining. */
   async #waitForRound(): Promise<boolean> {
     const { config, runtime } = this.#context;
-    await sleep(runtime, config.heartbeatMs / (this.isOutsider ? 1 : roundsPerHeartbeat));
+    const isUrgent = !this.isOutsider && this.#slow === undefined;
+    await sleep(runtime, config.heartbeatMs / (isUrgent ? roundsPerHeartbeat : 1));
     return this.#isJoining;
   }
 
-  /** Asks one of the nodes that answer to run the two-way check on this one. */
+  /** Asks a sample of the nodes, and has one that answers run the two-way check on this one. */
   async #check(): Promise<void> {
-    const { connectivity, membership, peers, runtime } = this.#context;
+    const { config, connectivity, membership, peers, runtime } = this.#context;
     const self = { ...membership.self, ...peers.self };
     const others = this.#eligibility() === "majority" ? this.#running() : [];
-    const nodes = await this.#answering([
-      ...this.#members(),
-      ...others.filter((one) => one.host !== self.host),
-    ]);
-    const witness = nodes.length === 0 ? undefined : nodes[Math.floor(runtime.random() * nodes.length)];
-    const why = witness ? await connectivity.checkFrom(witness, self).catch(() => undefined) : "no answer";
+    const asked = [this.#members(), others.filter((one) => one.host !== self.host)].flatMap((nodes) =>
+      this.#sample(nodes, sampleSize),
+    );
+    const [witness] = this.#sample(await this.#answering(asked), 1);
+    const connected = asked.find((node) => peers.isConnected(node));
+    const silence = connected === undefined ? "no answer" : slowReason(connected);
+    const why = witness ? await connectivity.checkFrom(witness, self).catch(() => undefined) : silence;
     if (!this.#isJoining || why === undefined) return;
+    const nowMs = runtime.monotonicMs();
+    this.#slow = isSlow(why) ? { why, sinceMs: this.#slow?.sinceMs ?? nowMs } : undefined;
+    if (this.#slow !== undefined && nowMs - this.#slow.sinceMs < slowLeasesMax * config.leaseMs) return;
     if (why !== "") return this.#noteFailedCheck();
     this.#announceOutsider(undefined);
     this.#forgetUnreached();
+  }
+
+  /** Removes up to `count` random elements from `nodes`, and returns them. */
+  #sample(nodes: Member[], count: number): Member[] {
+    const take = (): Member => nodes.splice(Math.floor(this.#context.runtime.random() * nodes.length), 1)[0]!;
+    return Array.from({ length: Math.min(count, nodes.length) }, take);
   }
 
   #noteFailedCheck(): void {
@@ -209,6 +228,7 @@ export class Candidacy {
 
   #forgetUnreached(): void {
     this.#history.unreached = undefined;
+    this.#slow = undefined;
     this.#hasRenewed = undefined;
     this.#renewals = 0;
   }

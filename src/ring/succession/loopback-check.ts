@@ -73,7 +73,8 @@ export class LoopbackCheck {
     if (isExposed(host)) return false;
     const { config, peers, coordination } = this.#context;
     const { incarnation } = member;
-    const answer = await peers.probe({ ...member, host }, probeTimeoutMs);
+    const address = { ...member, host };
+    const answer = peers.isConnected(address) ? "alive" : await peers.probe(address, probeTimeoutMs);
     if (answer !== "refused" && answer !== "replaced") {
       this.#suspects.delete(incarnation);
       return false;

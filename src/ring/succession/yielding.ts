@@ -1,6 +1,7 @@
 /**
  * Finds the applicants to which this member must leave the cluster: claimants that keep running and stay unreachable.
  */
+import { isSlow } from "../coordinator/connectivity.ts";
 import { decideClaimants } from "../decisions/claimants.ts";
 import { isSameProcess } from "../membership/incarnation.ts";
 import { watchRenewals } from "../membership/renewals.ts";
@@ -37,7 +38,7 @@ export class Yielding {
     this.#isChecking = true;
     const reasons = await Promise.all(claimants.map((claimant) => connectivity.check(claimant)));
     this.#isChecking = false;
-    if (reasons.includes("") || this.#claimants().length === 0) return;
+    if (reasons.includes("") || reasons.some(isSlow) || this.#claimants().length === 0) return;
     if (hasRenewed?.() === true) yieldTo(claimants);
     else this.#hasRenewed = watchRenewals(membership.view, claimants);
   }
