@@ -5,6 +5,8 @@ export interface Reachability {
   readonly id: string;
   /** Ids of the members that this one can't reach. Ids of non-members are ignored. */
   readonly unreachable: readonly string[];
+  /** Ids of the members whose links to this one may be cut too. */
+  readonly unknown?: readonly string[];
   /** The member is leaving, so it counts less when choosing the main component. */
   readonly leaving?: boolean;
   /** The member holds no data, even if the map assigns some to its id. */
@@ -57,8 +59,12 @@ export function mainComponent(
 export function separations(members: readonly Reachability[]): ReadonlyMap<string, ReadonlySet<string>> {
   const cutOff = new Map(members.map(({ id, unreachable }) => [id, new Set(unreachable)]));
   const reportsUnreachable = (a: string, b: string): boolean => cutOff.get(a)!.has(b);
+  // A partition is noticed one link at a time, and must not pass for a separation meanwhile.
+  const doubted = new Map(
+    members.map(({ id, unreachable, unknown = [] }) => [id, new Set([...unreachable, ...unknown])]),
+  );
   const linked = (a: string, b: string): boolean =>
-    a !== b && !reportsUnreachable(a, b) && !reportsUnreachable(b, a);
+    a !== b && !doubted.get(a)!.has(b) && !doubted.get(b)!.has(a);
   const ids = [...cutOff.keys()];
   const separated = new Map<string, ReadonlySet<string>>();
   for (const id of ids) {

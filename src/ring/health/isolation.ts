@@ -11,7 +11,14 @@ import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Reach } from "../membership/member-record.ts";
 import type { Membership } from "../membership/membership.ts";
-import { holds, isHeldBy, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import {
+  holds,
+  isHeldBy,
+  isLarge,
+  livingMembers,
+  memberOf,
+  type PartitionMap,
+} from "../partition-map/partition-map.ts";
 import { isWhollyUnavailable } from "../partition-map/unavailable.ts";
 import { mainComponent, type Reachability, separations } from "./components.ts";
 import { type PeerHeartbeats, pingIntervalMs } from "./peer-heartbeats.ts";
@@ -102,10 +109,14 @@ export class Isolation {
    * longer is pointless, especially if it reports the broken link too and so isn't merely slow.
    */
   shouldDrop(peer: PeerIdentity): boolean {
-    const { heartbeats, heartbeatMs, leaseMs, membership } = this.#options;
+    const { heartbeats, heartbeatMs, leaseMs, maps, membership } = this.#options;
     const settleMs = outsideHeartbeats * heartbeatMs;
     if (!membership.leaseHolds || this.#elapsedMs(this.#insideSinceTick) < settleMs) return false;
-    const staysMember = this.#main.has(peer.id);
+    // In a large cluster, the reports of a partition arrive over seconds. Its smaller side must not drop the larger one
+    // meanwhile, or it would hold partitions alone and never leave.
+    const isOutnumbered =
+      isLarge(maps.map) && 2 * heartbeats.unreachable().length >= livingMembers(maps.map).length;
+    const staysMember = this.#main.has(peer.id) && !isOutnumbered;
     const separatedSinceTick = this.#separatedSinceTick.get(peer.id) ?? Number.POSITIVE_INFINITY;
     // Require two consecutive evaluations: a node that is cut off from all peers may notice them one at a time.
     if (staysMember && this.#tick > separatedSinceTick) return heartbeats.isUnreachableFor(peer, 0);
@@ -200,13 +211,24 @@ export class Isolation {
     const reports = new Map(membership.reports().map((report) => [report.incarnation, report]));
     const graph: Reachability[] = [];
     const own = { unreachable: heartbeats.unreachable(), unknown: heartbeats.unknown() };
-    const self: Reachability = { id, unreachable: cut(own), leaving: membership.self.leaving, isNewcomer };
+    const self: Reachability = {
+      id,
+      ...own,
+      unreachable: cut(own),
+      leaving: membership.self.leaving,
+      isNewcomer,
+    };
     for (const member of maps.map.members) {
       const report = reports.get(member.incarnation);
       if (member.id === id) {
         if (!isNewcomer) graph.push(self);
       } else if (report !== undefined && member.dead === "" && !(onlyFresh && report.seenAtMs < freshSinceMs))
-        graph.push({ id: member.id, unreachable: cut(report), leaving: member.leaving });
+        graph.push({
+          id: member.id,
+          unreachable: cut(report),
+          unknown: report.unknown,
+          leaving: member.leaving,
+        });
     }
     if (!graph.includes(self)) graph.push(self);
     return graph;

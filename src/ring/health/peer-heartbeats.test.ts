@@ -27,6 +27,8 @@ class Wire {
   handler: RequestHandler | undefined;
   /** The number of other pending calls, by member id. */
   readonly waiting = new Map<string, number>();
+  /** The number of other calls that were answered, by member id. */
+  readonly answered = new Map<string, number>();
   readonly silence: SilenceWatch;
   /** How each member answers: with this byte, with an error, or only at {@link release}. */
   readonly answers = new Map<string, number | "held" | "PEER_REFUSED" | "PEER_UNREACHABLE" | "OVERLOADED">();
@@ -70,6 +72,10 @@ class Wire {
 
   waitingFor({ id }: PeerAddress): number {
     return this.waiting.get(id) ?? 0;
+  }
+
+  answersFrom({ id }: PeerAddress): number {
+    return this.answered.get(id) ?? 0;
   }
 
   /** Answers what was held, as if the answers had been on the way until now. */
@@ -186,6 +192,26 @@ describe("pings", () => {
     expect(heartbeats.unreachable()).toEqual(["b"]);
     await runtime.advance(leaseMs);
     expect(heartbeats.unreachable()).toEqual(["b", "c"]);
+  });
+
+  test("aren't added for a member that keeps answering other calls", async () => {
+    heartbeats.setMembers(self, [member("b")]);
+    wire.waiting.set("b", 1);
+    for (let i = 1; i <= leaseMs / intervalMs; i++) {
+      wire.answered.set("b", i);
+      await runtime.advance(intervalMs);
+    }
+    expect(wire.pings("b")).toBe(1 + leaseMs / heartbeatMs);
+  });
+
+  test("go to about one of many non-partners per heartbeat, and to all when one fails", async () => {
+    const members = Array.from({ length: 40 }, (_, i) => member(`m${i}`));
+    heartbeats.setMembers(self, members, new Set(["m0"]));
+    await runtime.advance(5 * leaseMs);
+    expect(wire.sent.length).toBeLessThan(members.length + (2 * 5 * leaseMs) / heartbeatMs);
+    for (const { id } of members) wire.answers.set(id, "held");
+    await runtime.advance(heartbeatMs + leaseMs / 4 + noticedMs);
+    expect(heartbeats.unreachable()).toHaveLength(members.length);
   });
 
   test("continue to a member that stays in the map, and stop for one that is removed", async () => {

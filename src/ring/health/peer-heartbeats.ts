@@ -1,8 +1,9 @@
 /**
  * Pings between members. One ping renews a peer lease, tests reachability and measures clock offset. A
- * responsive member is pinged once per heartbeat, or once per lease if it shares no partition with this node.
- * A member that doesn't answer, or has calls pending, is pinged several times as often. The same timer drives
- * the node's other periodic checks, and sleeps between heartbeats while everything is healthy.
+ * partner is pinged once per heartbeat. The other members share about one ping per heartbeat, but each gets one per
+ * lease while a link seems cut, because the survivors of a network partition are chosen from all links. A member that
+ * has calls pending and answers none gets the few extra pings that prove it unreachable. The same timer drives the
+ * node's other periodic checks, and sleeps between heartbeats while everything is healthy.
  *
  * A peer lease is a promise not to serve as the requester's successor for the requested time. An owner with a
  * peer lease from each replica may serve without the coordination store. The holder counts the lease from
@@ -44,11 +45,16 @@ export function pingIntervalMs(heartbeatMs: number, leaseMs: number): number {
 export interface PeerHeartbeatsOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly peers: Pick<Peers, "call" | "handle" | "silence" | "waitingFor">;
+  readonly peers: Pick<Peers, "call" | "handle" | "silence" | "waitingFor"> &
+    Partial<Pick<Peers, "answersFrom">>;
   readonly leaseMs: number;
   readonly heartbeatMs: number;
   /** Whether `from` may get a peer lease: it must be a live member in the latest map. */
   mayGrant(from: PeerIdentity): boolean;
+  /** Whether one of the pending calls to `peer` is a long poll, which it isn't expected to answer yet. */
+  isPolling?(peer: PeerIdentity): boolean;
+  /** Whether another member reports a cut link. */
+  isCutReported?(): boolean;
 }
 
 export interface PeerHeartbeatsEvents {
@@ -64,6 +70,8 @@ export interface PeerHeartbeatsEvents {
 interface Ping {
   readonly sentAtMs: number;
   readonly sentAtRunMs: number;
+  /** Since when the member had left calls unanswered; at most `sentAtRunMs`. */
+  readonly silentSinceRunMs: number;
   /** The ping has already been counted as failed, or is exempt from that. */
   isCounted: boolean;
 }
@@ -74,11 +82,15 @@ interface PeerState {
   /** The member shares a partition with this node, which may therefore need its peer lease. */
   isPartner: boolean;
   pingedAtMs: number;
+  /** Scales the interval of a non-partner's pings, to spread them over time. */
+  readonly jitter: number;
+  /** The last round or ping at which calls were pending, and the member's count of answers at that time. */
+  waiting: { readonly atRunMs: number; readonly answers: number } | undefined;
   grantedUntilMs: number;
   readonly pings: Set<Ping>;
   /** Pings that failed since the last answer. */
   failures: number;
-  /** When the first failed ping since the last answer was sent, in this node's running time. */
+  /** When the silence before the first failed ping began, in this node's running time. */
   firstFailureRunMs: number;
   unreachableSinceRunMs: number;
   /** Whether the member has ever answered. */
@@ -108,6 +120,10 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
   #isResting = false;
   /** Whether the listeners of the last round can wait until the next heartbeat. */
   #mayRest = false;
+  #nonPartners = 0;
+  /** Whether a link of this node or of another seems cut. */
+  #suspectsCut = false;
+  #sweptAtMs = Number.NEGATIVE_INFINITY;
   #self = "";
   #unreachable: string[] = [];
   #timer: Timer | undefined;
@@ -153,7 +169,7 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
     }
     for (const member of wanted) {
       const known = this.#states.get(member.id);
-      const state = known ?? newPeerState(member);
+      const state = known ?? newPeerState(member, 0.5 + this.#options.runtime.random());
       const isPartner = partners?.has(member.id) ?? true;
       const isNewPartner = isPartner && !state.isPartner;
       state.member = member;
@@ -161,6 +177,7 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
       if (known === undefined) this.#states.set(member.id, state);
       if (known === undefined || isNewPartner) this.#ping(state);
     }
+    this.#nonPartners = [...this.#states.values()].filter(({ isPartner }) => !isPartner).length;
     this.clocks.retain(new Set(this.#states.keys()));
     this.#updateUnreachable();
   }
@@ -209,10 +226,18 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
     return this.#unreachable;
   }
 
-  /** Ids of the members that have never answered but aren't {@link unreachable} yet, sorted. */
+  /**
+   * Ids of the members that aren't {@link unreachable} yet, but have never answered, or are silent while another one is
+   * unreachable. Sorted.
+   */
   unknown(): readonly string[] {
+    const isSilent = ({ failures, pings }: PeerState): boolean =>
+      failures > 0 || [...pings].some(({ sentAtRunMs }) => this.#hasElapsed(sentAtRunMs, this.#intervalMs));
+    const isUnknown = (state: PeerState): boolean =>
+      state.unreachableSinceRunMs === never &&
+      (!state.reached || (this.#unreachable.length > 0 && isSilent(state)));
     return [...this.#states]
-      .filter(([, { reached, unreachableSinceRunMs }]) => !reached && unreachableSinceRunMs === never)
+      .filter(([, state]) => isUnknown(state))
       .map(([id]) => id)
       .sort();
   }
@@ -262,8 +287,8 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
         if (this.#hasElapsed(ping.sentAtRunMs, leaseMs / 4)) this.#countFailure(state, ping);
       }
       this.#markIfUnreachable(state);
-      if ((isHeartbeat && this.#isDue(state)) || !this.#isHealthyAndIdle(state)) this.#ping(state);
     }
+    this.#pingMembers(isHeartbeat);
     this.#updateUnreachable();
     peers.silence.check();
     const round = { ranMs: this.#runMs - this.#lastRoundRunMs, mayRest: true };
@@ -273,23 +298,64 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
     this.#rest();
   }
 
+  #pingMembers(isHeartbeat: boolean): void {
+    const { isCutReported, leaseMs, runtime } = this.#options;
+    const states = [...this.#states.values()];
+    const suspectedCut = this.#suspectsCut;
+    this.#suspectsCut =
+      states.some(({ failures, reached }) => reached && failures > 0) || isCutReported?.() === true;
+    // The first sign of a cut tests all links together, so that their verdicts arrive together.
+    const isSweep = this.#suspectsCut && !suspectedCut && runtime.monotonicMs() - this.#sweptAtMs >= leaseMs;
+    if (isSweep) this.#sweptAtMs = runtime.monotonicMs();
+    for (const state of states) {
+      const isDue = (isHeartbeat && this.#isDue(state)) || (isSweep && state.pings.size === 0);
+      if (isDue || this.#needsExtraPing(state)) this.#ping(state);
+      state.waiting = this.#hasPendingCalls(state)
+        ? { atRunMs: this.#runMs, answers: this.#answersOf(state) }
+        : undefined;
+    }
+  }
+
   /** A ping may be sent up to half a heartbeat early, because the next opportunity is a whole heartbeat later. */
-  #isDue({ isPartner, pingedAtMs }: PeerState): boolean {
+  #isDue({ isPartner, jitter, pingedAtMs }: PeerState): boolean {
     const { heartbeatMs, leaseMs, runtime } = this.#options;
-    const restMs = isPartner ? heartbeatMs : leaseMs;
+    const turnMs = this.#suspectsCut ? 0 : this.#nonPartners * heartbeatMs * jitter;
+    const restMs = isPartner ? heartbeatMs : Math.max(leaseMs, turnMs);
     return runtime.monotonicMs() - pingedAtMs >= restMs - heartbeatMs / 2;
   }
 
-  /** Whether the member is healthy and idle, so that it needs no ping before one is due. */
-  #isHealthyAndIdle({ grantedUntilMs, isPartner, member, pings, reached, failures }: PeerState): boolean {
-    if (!reached || failures > 0 || pings.size > 0) return false;
-    const { peers, runtime } = this.#options;
-    return (!isPartner || grantedUntilMs > runtime.monotonicMs()) && peers.waitingFor(member) === 0;
+  #needsExtraPing(state: PeerState): boolean {
+    const { failures, pings } = state;
+    // Further pings would queue behind these, which suffice for a verdict.
+    if (pings.size > 0 && failures + [...pings].filter(({ isCounted }) => !isCounted).length >= failuresMin)
+      return false;
+    return !this.#isHealthy(state) || this.#silentSinceRunMs(state) !== undefined;
+  }
+
+  /** The time of the previous round, if calls have been pending since then and none was answered. */
+  #silentSinceRunMs(state: PeerState): number | undefined {
+    const { waiting } = state;
+    const isSilent = waiting?.answers === this.#answersOf(state) && this.#hasPendingCalls(state);
+    return isSilent ? waiting.atRunMs : undefined;
+  }
+
+  #answersOf({ member }: PeerState): number {
+    return this.#options.peers.answersFrom?.(member) ?? 0;
+  }
+
+  #hasPendingCalls({ member, pings }: PeerState): boolean {
+    const { isPolling, peers } = this.#options;
+    return pings.size > 0 || peers.waitingFor(member) > (isPolling?.(member) ? 1 : 0);
+  }
+
+  #isHealthy({ failures, grantedUntilMs, isPartner, reached }: PeerState): boolean {
+    return reached && failures === 0 && (!isPartner || grantedUntilMs > this.#options.runtime.monotonicMs());
   }
 
   get #isCalm(): boolean {
     if (!this.#mayRest) return false;
-    for (const state of this.#states.values()) if (!this.#isHealthyAndIdle(state)) return false;
+    for (const state of this.#states.values())
+      if (!this.#isHealthy(state) || this.#hasPendingCalls(state)) return false;
     return true;
   }
 
@@ -324,6 +390,7 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
     for (const state of this.#states.values()) {
       for (const ping of state.pings) ping.isCounted = true;
       state.failures = 0;
+      state.waiting = undefined;
     }
   }
 
@@ -331,7 +398,13 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
     if (state.pings.size >= pingsMax) return;
     const { peers, runtime, leaseMs } = this.#options;
     this.#wake();
-    const ping: Ping = { sentAtMs: runtime.monotonicMs(), sentAtRunMs: this.#runMs, isCounted: false };
+    const ping: Ping = {
+      sentAtMs: runtime.monotonicMs(),
+      sentAtRunMs: this.#runMs,
+      silentSinceRunMs: this.#silentSinceRunMs(state) ?? this.#runMs,
+      isCounted: false,
+    };
+    state.waiting = { atRunMs: this.#runMs, answers: this.#answersOf(state) };
     state.pings.add(ping);
     state.pingedAtMs = ping.sentAtMs;
     peers.call(state.member, PeerKind.peerLease, this.#request, leaseMs, {
@@ -357,6 +430,7 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
     if (isGranted) state.grantedUntilMs = Math.max(state.grantedUntilMs, ping.sentAtMs + this.#requestedMs);
     state.failures = 0;
     state.reached = true;
+    state.waiting = undefined;
     if (state.unreachableSinceRunMs === never) {
       this.#rest();
       return;
@@ -368,7 +442,10 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
   #countFailure(state: PeerState, ping: Ping): void {
     if (ping.isCounted) return;
     ping.isCounted = true;
-    if (state.failures++ === 0) state.firstFailureRunMs = ping.sentAtRunMs;
+    if (state.failures++ > 0) return;
+    state.firstFailureRunMs = ping.silentSinceRunMs;
+    // The calls that went unanswered before the ping count as one, so waiting for them doesn't delay the verdict.
+    if (ping.silentSinceRunMs < ping.sentAtRunMs) state.failures++;
   }
 
   #markIfUnreachable(state: PeerState): void {
@@ -403,10 +480,12 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
   }
 }
 
-function newPeerState(member: Member): PeerState {
+function newPeerState(member: Member, jitter: number): PeerState {
   return {
     member,
     isPartner: false,
+    jitter,
+    waiting: undefined,
     pingedAtMs: Number.NEGATIVE_INFINITY,
     grantedUntilMs: Number.NEGATIVE_INFINITY,
     pings: new Set(),

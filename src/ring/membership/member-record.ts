@@ -8,7 +8,7 @@ import type { SharedSettings } from "./shared-settings.ts";
 export interface Reach {
   /** IDs of the members that the reporting node can't reach. */
   readonly unreachable: readonly string[];
-  /** IDs of the members that have never answered the reporting node, but don't count as unreachable yet. */
+  /** IDs of the members that don't answer the reporting node, but don't count as unreachable yet. */
   readonly unknown: readonly string[];
 }
 

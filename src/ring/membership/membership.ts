@@ -31,6 +31,8 @@ const staleReadDelayMs = 10;
 /** After this many leases without a renewal, a record that can't be found counts as purged. */
 const purgedAfterLeases = 10;
 const spreadMsPerNode = 1;
+/** A member counts as running for this many heartbeats after a renewal. */
+const runningHeartbeats = 1.5;
 
 export interface MembershipOptions {
   readonly bucket: Bucket;
@@ -134,6 +136,7 @@ export class Membership extends EventEmitter<MembershipEvents> {
         heartbeatMs,
         peers,
         pollSources: () => facts.pollSources(),
+        isUrgent: () => this.reports().some(({ unreachable }) => unreachable.length > 0),
         self: () => this.#self,
         change: (change) => this.view.observe(change),
         current: resolve,
@@ -241,6 +244,19 @@ export class Membership extends EventEmitter<MembershipEvents> {
   /** The reports of the {@link living} members. */
   reports(): MemberReport[] {
     return this.view.reports();
+  }
+
+  /** Whether a member reports that it can't reach one that is running. A paused member doesn't renew its record. */
+  isCutReported(): boolean {
+    const { heartbeatMs, runtime } = this.#options;
+    const sinceMs = runtime.monotonicMs() - runningHeartbeats * heartbeatMs;
+    const isRunning = (id: string): boolean => (this.view.get(id)?.seenAtMs ?? sinceMs) > sinceMs;
+    return this.reports().some(({ unreachable }) => unreachable.some(isRunning));
+  }
+
+  /** Whether this node awaits the reply to a poll for member records from that peer. */
+  isPolling(peer: PeerIdentity): boolean {
+    return this.#watch?.isPolling(peer) === true;
   }
 
   /**

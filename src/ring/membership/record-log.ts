@@ -55,6 +55,11 @@ export class RecordLog {
     return log === this.#name && position >= this.#contentPosition;
   }
 
+  /** Whether the record has been written since that position of this log. */
+  hasChangedSince(key: string, { position }: LogCursor): boolean {
+    return (this.#entries.get(key)?.position ?? 0) > position;
+  }
+
   /** Appends a change. Returns true if it is new and more than a renewal. */
   note({ key, value, revision }: Change): boolean {
     const known = this.#entries.get(key);

@@ -40,11 +40,15 @@ const nodes: Node[] = [];
 /** Ids of the nodes that don't answer polls. */
 const silent = new Set<string>();
 let pollSources: string[];
+let isUrgent: boolean;
+let polls: number;
 
 beforeEach(() => {
   runtime = new ManualRuntime();
   store = new MemoryStore(runtime);
   pollSources = ["a", "b"];
+  isUrgent = false;
+  polls = 0;
   silent.clear();
 });
 
@@ -64,6 +68,7 @@ function call(
   handler: CallHandler,
 ): void {
   let isOver = false;
+  polls++;
   const end = (how: () => void): void => {
     if (!isOver) runtime.soon(how);
     isOver = true;
@@ -88,6 +93,7 @@ async function start(id: string): Promise<Node> {
     watch: new SharedWatch({
       current() {},
       ended() {},
+      isUrgent: () => isUrgent,
       ...{
         bucket,
         runtime,
@@ -149,7 +155,31 @@ test("only one node watches the store, and forwards changes to the others", asyn
   expect(d!.seen.get("c")).toBeUndefined();
 });
 
+test("a node polls once per heartbeat, and four times while it needs renewals promptly", async () => {
+  await cluster();
+  const pollsPerHeartbeat = async (): Promise<number> => {
+    await beats(2);
+    polls = 0;
+    await beats(5);
+    return polls / 5 / 3;
+  };
+  expect(await pollsPerHeartbeat()).toBe(1);
+  isUrgent = true;
+  expect(await pollsPerHeartbeat()).toBe(4);
+});
+
+test("a node whose patient poll goes unanswered sees the other renewals within a lease", async () => {
+  const [, b, , d] = await cluster();
+  silent.add("a");
+  await b!.beat();
+  await runtime.advance(heartbeatMs);
+  await b!.beat("new");
+  await runtime.advance(heartbeatMs + 100);
+  expect(d!.seen.get("b")).toContain("new");
+});
+
 test("nodes fall back to the second source if the first is silent, and then to the store", async () => {
+  isUrgent = true;
   await cluster();
   silent.add("a");
   await beats(3);

@@ -17,9 +17,15 @@ import { livingMembers, type Member, type PartitionMap } from "../partition-map/
 import { PeerKind } from "../rpc/peer-kinds.ts";
 import { type LogCursor, RecordLog, type RecordUpdates } from "./record-log.ts";
 
-/** How often polls are answered with renewals. Other changes are sent within {@link coalesceMs}. */
+/** How often urgent polls are answered with renewals. Other changes are sent within {@link coalesceMs}. */
 const updatesPerHeartbeat = 4;
 const coalesceMs = 10;
+/**
+ * A patient poll is answered this many heartbeats after a renewal of the poller or the source, which are the two that
+ * the poller checks. Renewals are aligned, so one reply per heartbeat usually carries them all.
+ */
+const gatherHeartbeats = 1 / 8;
+const patientTimeoutHeartbeats = 1.75;
 /**
  * For this many heartbeats, a node watches the store itself after being polled or after the store lost data,
  * and avoids a source that failed.
@@ -40,6 +46,8 @@ export interface SharedWatchOptions extends Required<WatchHandlers> {
    * The members to poll, in order of preference; may include this node. If empty, this node watches the store itself.
    */
   pollSources(): readonly PeerAddress[];
+  /** Whether this node needs all renewals promptly, to tell fresh reports of cut links from stale ones. */
+  isUrgent(): boolean;
   self(): PeerIdentity;
 }
 
@@ -56,9 +64,15 @@ export function pollSourcesOf(
   return [...staying.filter(({ id }) => id === coordinator), ...others.slice(0, 1)];
 }
 
+interface Poll extends LogCursor {
+  /** The poll may be held for a whole heartbeat. */
+  readonly isPatient?: boolean;
+}
+
 interface PendingPoll {
   readonly request: IncomingRequest;
-  readonly known: LogCursor;
+  readonly known: Poll;
+  dueAtMs: number;
 }
 
 /** The reply of a node that is shutting down. */
@@ -69,7 +83,7 @@ export class SharedWatch {
   readonly #options: SharedWatchOptions;
   readonly #log: RecordLog;
   readonly #watch: Watch;
-  /** The polls that await a reply, by the sender's incarnation. */
+  /** The polls that await a reply, by the sender's ID. */
   readonly #waiting = new Map<string, PendingPoll>();
   #replyTimer: { readonly timer: Timer; readonly atMs: number } | undefined;
   #isCurrent = false;
@@ -123,6 +137,10 @@ export class SharedWatch {
     if (this.#currentPoll === undefined) this.#poll();
   }
 
+  isPolling({ incarnation }: PeerIdentity): boolean {
+    return this.#currentPoll !== undefined && this.#source?.incarnation === incarnation;
+  }
+
   stop(): void {
     this.#stopped = true;
     this.#replyTimer?.timer.cancel();
@@ -136,7 +154,11 @@ export class SharedWatch {
     if (change.key === this.#options.self().id && change.revision >= (this.#unseenRenewal?.revision ?? 0))
       this.#unseenRenewal = undefined;
     this.#options.change(change);
-    if (isChanged && this.#waiting.size > 0) this.#scheduleReplies(coalesceMs);
+    const { heartbeatMs, self } = this.#options;
+    const polls =
+      isChanged || change.key === self().id ? this.#waiting.values() : [this.#waiting.get(change.key)];
+    for (const poll of polls)
+      if (poll) this.#replyWithin(poll, isChanged ? coalesceMs : gatherHeartbeats * heartbeatMs);
   }
 
   /** Polls the current source for changes, or resumes the direct watch if there is none. */
@@ -153,7 +175,9 @@ export class SharedWatch {
     this.#source = { incarnation, known };
     const pollToken = {};
     this.#currentPoll = pollToken;
-    peers.call(peer, PeerKind.records, Buffer.from(JSON.stringify(known)), heartbeatMs, {
+    const poll: Poll = { ...known, isPatient: !this.#options.isUrgent() };
+    const timeoutMs = heartbeatMs * (poll.isPatient ? patientTimeoutHeartbeats : 1);
+    peers.call(peer, PeerKind.records, Buffer.from(JSON.stringify(poll)), timeoutMs, {
       reply: (payload) => {
         if (this.#currentPoll !== pollToken) return;
         if (payload.length === 0) {
@@ -232,34 +256,48 @@ export class SharedWatch {
       request.reply(shuttingDownReply);
       return;
     }
-    const known = JSON.parse(request.payload.toString("utf8")) as LogCursor;
+    const known = JSON.parse(request.payload.toString("utf8")) as Poll;
     this.#watchDirectly();
-    this.#waiting.set(request.from.incarnation, { request, known });
-    this.#scheduleReplies(
-      this.#log.hasOnlyRenewalsSince(known) ? this.#options.heartbeatMs / updatesPerHeartbeat : coalesceMs,
+    const poll: PendingPoll = { request, known, dueAtMs: Number.POSITIVE_INFINITY };
+    this.#waiting.set(request.from.id, poll);
+    const mayHold = known.isPatient === true && !this.#log.hasChangedSince(request.from.id, known);
+    const heartbeats = mayHold ? 1 + gatherHeartbeats : 1 / updatesPerHeartbeat;
+    this.#replyWithin(
+      poll,
+      this.#log.hasOnlyRenewalsSince(known) ? heartbeats * this.#options.heartbeatMs : coalesceMs,
     );
   }
 
-  #scheduleReplies(delayMs: number): void {
+  #replyWithin(poll: PendingPoll, delayMs: number): void {
     const { runtime } = this.#options;
-    const atMs = runtime.monotonicMs() + delayMs;
+    const nowMs = runtime.monotonicMs();
+    const atMs = Math.min(poll.dueAtMs, nowMs + delayMs);
+    poll.dueAtMs = atMs;
     if (this.#replyTimer !== undefined && this.#replyTimer.atMs <= atMs) return;
     this.#replyTimer?.timer.cancel();
-    this.#replyTimer = { timer: runtime.after(delayMs, () => this.#sendReplies()), atMs };
+    this.#replyTimer = { timer: runtime.after(Math.max(atMs - nowMs, 0), () => this.#sendReplies()), atMs };
   }
 
   #sendReplies(): void {
     this.#replyTimer = undefined;
-    const { generation } = this.#options.bucket;
+    const { bucket, heartbeatMs, runtime } = this.#options;
+    const { generation } = bucket;
+    // Polls that are due soon share this wake-up.
+    const untilMs = runtime.monotonicMs() + heartbeatMs / updatesPerHeartbeat;
     /** Encoded replies by log position, since most pollers are at the same one. */
     const replies = new Map<string, Buffer>();
-    for (const { request, known } of this.#waiting.values()) {
+    for (const [id, poll] of this.#waiting) {
+      if (poll.dueAtMs > untilMs) {
+        this.#replyWithin(poll, Number.POSITIVE_INFINITY);
+        continue;
+      }
+      this.#waiting.delete(id);
+      const { request, known } = poll;
       const key = `${known.log} ${known.position}`;
       const updates =
         replies.get(key) ?? Buffer.from(JSON.stringify(this.#log.updatesSince(known, generation)));
       replies.set(key, updates);
       request.reply(updates, true);
     }
-    this.#waiting.clear();
   }
 }

@@ -35,6 +35,8 @@ export function createHealthServices(environment: Environment, base: BaseService
     leaseMs,
     heartbeatMs,
     mayGrant: (peer) => isListedAlive(mapStore.map, peer),
+    isPolling: (peer) => membership.isPolling(peer),
+    isCutReported: () => membership.isCutReported(),
   });
   const crashDetector = new CrashDetector({
     runtime,
