@@ -319,8 +319,8 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
   /** A ping may be sent up to half a heartbeat early, because the next opportunity is a whole heartbeat later. */
   #isDue({ isPartner, jitter, pingedAtMs }: PeerState): boolean {
     const { heartbeatMs, leaseMs, runtime } = this.#options;
-    const turnMs = this.#suspectsCut ? 0 : this.#nonPartners * heartbeatMs * jitter;
-    const restMs = isPartner ? heartbeatMs : Math.max(leaseMs, turnMs);
+    const cycleMs = this.#suspectsCut ? 0 : this.#nonPartners * heartbeatMs * jitter;
+    const restMs = isPartner ? heartbeatMs : Math.max(leaseMs, cycleMs);
     return runtime.monotonicMs() - pingedAtMs >= restMs - heartbeatMs / 2;
   }
 
