@@ -1,6 +1,7 @@
 /**
  * Publishes this node's changes to the partitions that it owns, one map at a time. Changes that arise during
- * a publication are batched into the next. In a large cluster the coordinator publishes for all owners.
+ * a publication are batched into the next. The coordinator publishes for all owners in a large cluster, and
+ * otherwise the changes that no request waits for.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
@@ -10,7 +11,7 @@ import type { MapStore } from "../partition-map/map-store.ts";
 import { isLarge, type PartitionMap } from "../partition-map/partition-map.ts";
 import { waitUntil } from "../partition-map/wait.ts";
 import type { ChangeRequest } from "./gathered-changes.ts";
-import { type Change, reconfigure } from "./reconfigure.ts";
+import { type Change, mayWait, reconfigure } from "./reconfigure.ts";
 
 const retryDelayMs = 100;
 /** The store counts as unresponsive if a publication takes longer than this. */
@@ -45,6 +46,8 @@ export class OwnerChanges {
   readonly #options: OwnerChangesOptions;
   #isRunning = false;
   #publishingSinceMs: number | undefined;
+  /** While the coordinator is awaited: ends that wait if this node must publish by itself now. */
+  #reviewWait: (() => void) | undefined;
   #stopped = false;
 
   constructor(options: OwnerChangesOptions) {
@@ -61,6 +64,7 @@ export class OwnerChanges {
 
   /** Call this when there may be changes to publish. Changes from the same tick are batched. */
   wake(): void {
+    if (this.#reviewWait !== undefined) this.#options.runtime.soon(this.#reviewWait);
     if (this.#isRunning || this.#stopped) return;
     this.#isRunning = true;
     this.#options.runtime.soon(() => void this.#run());
@@ -96,7 +100,8 @@ export class OwnerChanges {
   async #publishViaCoordinator(): Promise<boolean> {
     const { changesOf, gather, runtime, self, mapStore } = this.#options;
     const base = mapStore.map;
-    if (!isLarge(base) || mapStore.isRestoring || this.#prepareToSend(base) === undefined) return false;
+    if (!this.#shouldGather(base) || mapStore.isRestoring || this.#prepareToSend(base) === undefined)
+      return false;
     const { epoch, writer } = base;
     const { id, incarnation } = self();
     const changes = changesOf(base).map((change) => {
@@ -106,10 +111,22 @@ export class OwnerChanges {
     const isOver = (): boolean => mapStore.map !== base;
     const over = waitUntil(isOver, "a newer partition map", gatheredMsMax, runtime, mapStore);
     const asked = gather({ base: { epoch, writer }, owner: { id, incarnation }, changes });
-    return Promise.race([over, asked.then(() => over)]).then(
-      () => true,
-      () => false,
-    );
+    return new Promise<boolean>((resolve) => {
+      this.#reviewWait = () => {
+        if (!isOver() && !this.#shouldGather(base)) resolve(false);
+      };
+      Promise.race([over, asked.then(() => over)]).then(
+        () => resolve(true),
+        () => resolve(false),
+      );
+    }).finally(() => {
+      this.#reviewWait = undefined;
+    });
+  }
+
+  #shouldGather(base: PartitionMap): boolean {
+    if (isLarge(base)) return true;
+    return base.members.length > 2 && this.#options.changesOf(base).every((change) => mayWait(change, base));
   }
 
   #nextMap(base: PartitionMap): PartitionMap | undefined {

@@ -52,6 +52,15 @@ export function reconfigure(
   return changed ? { ...map, epoch, assignments, writer: "" } : undefined;
 }
 
+/** Whether no request waits for the change: it adds a replica, or drops a live one that is no longer wanted. */
+export function mayWait({ kind, member, partition }: Change, map: PartitionMap): boolean {
+  if (kind !== "drop") return kind === "add";
+  const { incoming, replicas, wanted } = map.assignments[partition]!;
+  const isSurplus =
+    incoming === "" && !wanted.includes(member.id) && wanted.every((id) => replicas.includes(id));
+  return isSurplus && living(map, member) !== undefined;
+}
+
 function changeAssignment(
   assignment: Assignment,
   { kind, member }: Change,
