@@ -27,7 +27,7 @@ export interface EligibilityFacts {
   readonly quietMs: number;
   /** The highest number of machines on which the unreached members were seen running. */
   readonly memberMachines: number;
-  /** The number of machines with a running applicant, including this node's machine. */
+  /** The number of machines with a running outsider, including this node's machine. */
   readonly applicantMachines: number;
   /** Partitions are waiting for this node's disk or memory. */
   readonly hasAwaitedData: boolean;

@@ -164,7 +164,11 @@ export class Candidacy {
         return membership.isGone(member) || membership.hasLeaseExpired(member) ? "silent" : "running";
       }),
       quietMs: runtime.monotonicMs() - unreached.seenAtMs,
-      applicantMachines: countMachines(this.#running()),
+      // Other applicants found the cluster themselves, and this node must not race them on their strength.
+      applicantMachines: countMachines([
+        membership.self,
+        ...this.#running().filter((node) => aboutOf(node).outsider),
+      ]),
       hasAwaitedData: hasDataOfAny(unavailableIn(mapStore.map).holders, report),
       isInsider:
         (this.#wasMember && !this.hasYielded) ||

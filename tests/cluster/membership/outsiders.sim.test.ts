@@ -67,15 +67,18 @@ test("a laptop neither restores nor founds a cluster on a store that has lost it
   );
 });
 
-test("a laptop doesn't take the cluster while production is stopped for a deployment", async () => {
-  const fleet = separated();
-  const production = await fleet.found(ids);
-  const laptop = fleet.start("laptop");
-  await fleet.wait(10_000);
-  for (const { node } of production) await fleet.sim.settle(node!.leave(), 70_000);
-  await fleet.wait(70_000);
-  await expectUndisturbed(fleet, await fleet.found(ids), [laptop]);
-});
+test.each([1, 2, 3])(
+  "a laptop doesn't take the cluster while production is stopped for a deployment, seed %i",
+  async (seed) => {
+    const fleet = separated(seed);
+    const production = await fleet.found(ids);
+    const laptop = fleet.start("laptop");
+    await fleet.wait(10_000);
+    for (const { node } of production) await fleet.sim.settle(node!.leave(), 70_000);
+    await fleet.wait(70_000);
+    await expectUndisturbed(fleet, await fleet.found(ids), [laptop]);
+  },
+);
 
 test("laptops that reach each other take the cluster neither in a long outage nor in a deployment", async () => {
   const fleet = new Fleet();
