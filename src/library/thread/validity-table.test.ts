@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { type NearReader, Source } from "../../node/near/near-reader.ts";
+import type { NearReader } from "../../node/near/near-reader.ts";
+import { Source } from "../../node/near/owner-session.ts";
 import { EntryState } from "../near/near-tracker.ts";
 import { ValidityTable } from "./application/validity-table.ts";
 import { ApplicationClock, ValidityPublisher } from "./node/validity-publisher.ts";
@@ -17,8 +18,7 @@ function setUp(aheadMs = 0) {
   } as unknown as NearReader;
   const publisher = new ValidityPublisher(reader, 4, runtime, clock);
   const table = new ValidityTable(publisher.memory);
-  const leased = (): Source =>
-    Object.assign(new Source(1, undefined, 0), { leaseEndsAtMs: runtime.nowMs + 500 });
+  const leased = (): Source => Object.assign(new Source(1, 0), { leaseEndsAtMs: runtime.nowMs + 500 });
   const stamp = (source: Source, partition = 1, bucket = 7): Stamp =>
     publisher.stampOf({ source, partition, bucket, requestedAt: 1 })!;
   const stateOf = (given: Stamp, afterMs = 0) => table.stateOf(...given, runtime.nowMs + aheadMs + afterMs);

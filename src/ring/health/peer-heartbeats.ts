@@ -45,8 +45,7 @@ export function pingIntervalMs(heartbeatMs: number, leaseMs: number): number {
 export interface PeerHeartbeatsOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly peers: Pick<Peers, "call" | "handle" | "silence" | "waitingFor"> &
-    Partial<Pick<Peers, "answersFrom">>;
+  readonly peers: Pick<Peers, "call" | "handle" | "silence" | "waitingFor" | "answersFrom">;
   readonly leaseMs: number;
   readonly heartbeatMs: number;
   /** Whether `from` may get a peer lease: it must be a live member in the latest map. */
@@ -340,7 +339,7 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
   }
 
   #answersOf({ member }: PeerState): number {
-    return this.#options.peers.answersFrom?.(member) ?? 0;
+    return this.#options.peers.answersFrom(member);
   }
 
   #hasPendingCalls({ member, pings }: PeerState): boolean {

@@ -280,6 +280,7 @@ test("the leaseFromAnswer mutant counts a peer lease from the reply", () => {
       handle: () => {},
       call: (_to, _kind, _payload, _timeoutMs, handler) => void pings.push(handler),
       waitingFor: () => 0,
+      answersFrom: () => 0,
     },
     leaseMs,
     heartbeatMs: 1_000,
