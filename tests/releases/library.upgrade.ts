@@ -3,14 +3,15 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { ThreadsApp } from "../library/lifecycle/threads-app.ts";
 import { ask } from "../support/command.ts";
 import { Cluster, NodeProcess } from "../support/processes/node-process.ts";
 import { startNatsServer } from "../support/servers/nats.ts";
 import { folder } from "../support/servers/test-store.ts";
 import { SharedProcess } from "../support/shared-process.ts";
-import { folderOf, lastRelease } from "./releases.ts";
+import { checkout, ringcache } from "./compatibility/dev-cluster.ts";
+import { folderOf, lastRelease, programOf } from "./releases.ts";
 
 const entries = 200;
 const keys = Array.from({ length: 16 }, (_, i) => `key:${i}`);
@@ -64,7 +65,7 @@ test("invalidations reach the near caches of both releases, and entries taken ov
   for (const caller of [old, member]) {
     for (const [call, left] of cases) {
       await fill();
-      for (const child of all) await child.cacheNear(rows);
+      for (const child of all) await child.readRepeatedly(rows);
       await caller.run(`await ${call}`);
       expect(await Promise.all(all.map(count)), call).toEqual(all.map(() => left));
     }
@@ -81,6 +82,37 @@ test("invalidations reach the near caches of both releases, and entries taken ov
   await old.run("await cache.close()");
   await member.run(`await cache.invalidateTag(${every}.slice(1))`);
   expect(await count(client)).toBe(1);
+});
+
+test("a successor of the last release's owner outwaits its leases, and near caches return with the upgrade", async () => {
+  const nats = await startNatsServer();
+  const cluster = new Cluster(nats.url, ["--partitions", "8"]);
+  onTestFinished(() => cluster.end().then(() => nats.stop()));
+  const start = (role: string, build?: string) =>
+    cluster.add(new SharedProcess({ coordination: nats.url, partitions: 8, role }, undefined, build)).ready();
+  const build = folderOf(lastRelease.commit);
+  // The crash of a server is proven at once, while its leases still run.
+  const old = await cluster.spawn("old", { script: programOf(lastRelease.commit) }).serving();
+  const oldClient = await start("client", build);
+  const [member, client] = [await start("member"), await start("client")];
+  await expect.poll(() => member.run("return (await cache.status()).under_replicated")).toEqual([]);
+  const write = (value: number) => member.run(`await cache.setMany(${list}.map((key) => [key, ${value}]))`);
+  const peeked = `return ${list}.flatMap((key) => cache.peek(key) ?? [])`;
+  await write(1);
+  await expect.poll(() => oldClient.readRepeatedly(keys).then(() => oldClient.run(peeked))).toContain(1);
+  // It then reads before it has handled any message.
+  oldClient.signal("SIGSTOP");
+  await old.kill();
+  await write(2);
+  const found = oldClient.run(peeked);
+  oldClient.signal("SIGCONT");
+  expect(await found).not.toContain(1);
+  expect(await oldClient.run(`return [...(await cache.getMany(${list})).values()]`)).toEqual(each(2));
+  await oldClient.run("await cache.close()");
+  await vi.waitFor(() => ringcache(checkout, ["upgrade", "--finish", "--coordination", nats.url]), 30_000);
+  await client.cacheNear(keys);
+  await write(3);
+  expect(await client.run(`return [...(await cache.getMany(${list})).values()]`)).toEqual(each(3));
 });
 
 test("the last release reads typed values as JSON, and a mixed cluster clears the values of both", async () => {

@@ -16,11 +16,11 @@ import {
 } from "./compatibility/stored-pool.ts";
 import { folderOf, lastRelease, releases } from "./releases.ts";
 
-/** Each worker in turn overwrites a key that all have in their near caches. */
+/** Each worker in turn overwrites a key that all have read, and some may have in their near caches. */
 async function expectInvalidations(workers: readonly SharedProcess[]): Promise<void> {
   await workers[0]!.run("await cache.set('near', 0)");
   for (const writer of workers) {
-    for (const reader of workers) await reader.cacheNear(["near"]);
+    for (const reader of workers) await reader.readRepeatedly(["near"]);
     await writer.run(`await cache.set('near', ${writer.pid})`);
     for (const reader of workers) expect(await reader.run("return cache.get('near')")).toBe(writer.pid);
   }
@@ -40,7 +40,7 @@ test.each(releases.filter(({ level }) => level >= 5))(
 describe("a pool of the last release", () => {
   const { commit } = lastRelease;
 
-  test("keeps its entries and near caches through a reload, a rollback, kills and the upgrade", async () => {
+  test("keeps its entries up to date through a reload, a rollback, kills and the upgrade", async () => {
     const [home, old] = [temporaryFolder(), folderOf(commit)];
     const workers = await startPool(home, 3, old);
     await fillPool(workers[0]!);

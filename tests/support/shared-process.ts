@@ -76,6 +76,11 @@ export class SharedProcess extends Program {
     );
   }
 
+  /** Reads the keys often enough for the near cache to keep those that it can, which may be none in a mixed cluster. */
+  async readRepeatedly(keys: readonly string[]): Promise<void> {
+    for (let i = 0; i < 5; i++) await this.run(`await cache.getMany(${JSON.stringify(keys)})`);
+  }
+
   /** Reads the keys until the near cache has them all. */
   cacheNear(keys: readonly string[]): Promise<void> {
     return this.run(`
