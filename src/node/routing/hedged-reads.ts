@@ -16,8 +16,8 @@ import type { Lane } from "./lane.ts";
 const lateFactor = 4;
 const lateMsMin = 3;
 const lateMsMax = 100;
-/** The step by which one sample moves the estimate of the median. */
-const medianStep = 1.02;
+/** The fraction by which one sample moves the estimate of the median. */
+const medianStep = 0.02;
 /** The budget, in rounds of duplicate reads. It grows with each round of reads that needed none, and with time. */
 const creditMax = 32;
 const creditPerRound = 0.5;
@@ -75,7 +75,7 @@ export class HedgedReads {
   /** `nowMs` is given if the read was answered by another node. */
   ended(hedge: Hedge, nowMs: number | undefined): void {
     if (nowMs !== undefined)
-      this.#medianMs *= nowMs - hedge.sinceMs > this.#medianMs ? medianStep : 1 / medianStep;
+      this.#medianMs += Math.sign(nowMs - hedge.sinceMs - this.#medianMs) * this.#medianMs * medianStep;
     hedge.isOver = true;
     if (!hedge.isWatched || --this.#unanswered > 0) return;
     this.#credit = Math.min(this.#credit + creditPerRound, creditMax);
