@@ -3,7 +3,7 @@
  * seem to last. The only sign is that the wall clock has jumped ahead, which not all hypervisors arrange at once.
  */
 import type { Runtime } from "../../base/runtime.ts";
-import { readLeaseMs } from "../protocol/leases.ts";
+import { driftFactor, readLeaseMs } from "../protocol/leases.ts";
 
 /** Reading the wall clock for every hit would slow hits down. */
 const checkEveryMs = 1;
@@ -36,7 +36,8 @@ export class ResumeGuard {
     const beforeMs = runtime.monotonicMs();
     const wallMs = runtime.wallMs();
     const afterMs = runtime.monotonicMs();
-    if (wallMs - afterMs > this.#leadMs + jumpMsMin) this.#trustsFromMs = afterMs + this.#leaseMs;
+    const driftMs = (afterMs - this.#checkAtMs) * (driftFactor - 1);
+    if (wallMs - afterMs > this.#leadMs + jumpMsMin + driftMs) this.#trustsFromMs = afterMs + this.#leaseMs;
     this.#leadMs = wallMs - beforeMs;
     this.#checkAtMs = afterMs + checkEveryMs;
   }
