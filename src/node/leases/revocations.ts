@@ -32,8 +32,9 @@ export class Revocations {
   readonly #runtime: Runtime;
   readonly #sponsor: Sponsor;
   readonly #waits = new Set<Wait>();
-  /** When the map last had a member of 0.9.0, whose owners grant leases themselves. */
-  #hadOldMemberAtMs = Number.NEGATIVE_INFINITY;
+  #departed: ReadonlySet<string> = new Set();
+  /** When the leases end that members of 0.9.0 grant as owners. Infinite while the last known map has such a member. */
+  #oldLeasesEndAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(ring: Ring, runtime: Runtime, sponsor: Sponsor) {
     this.#ring = ring;
@@ -41,8 +42,10 @@ export class Revocations {
     this.#sponsor = sponsor;
     for (const kind of [PeerKind.oldNear, PeerKind.oldReadLease])
       ring.peers.handle(kind, (request) => request.reply(refusal));
-    ring.on("map", (_map, previous) => {
-      if (hasOldMember(previous)) this.#hadOldMemberAtMs = runtime.monotonicMs();
+    ring.on("map", (map) => {
+      this.#oldLeasesEndAtMs = hasOldMember(map)
+        ? Number.POSITIVE_INFINITY
+        : Math.min(this.#oldLeasesEndAtMs, runtime.monotonicMs() + leaseExpiryMs);
       this.#review();
     });
     ring.on("clients", () => this.#review());
@@ -50,14 +53,16 @@ export class Revocations {
 
   /** Whether the reader can no longer have a lease. A member must have been in this node's map. */
   hasDeparted(reader: PeerAddress): boolean {
-    const ring = this.#ring;
-    return hasNoAddress(reader) ? ring.departed().has(reader.incarnation) : !isListedAlive(ring.map, reader);
+    return hasNoAddress(reader)
+      ? this.#departed.has(reader.incarnation)
+      : !isListedAlive(this.#ring.map, reader);
   }
 
   /** Resolves when the leases have ended that an owner of 0.9.0 may have granted. Undefined if there can be none. */
   oldLeases(): Promise<void> | undefined {
-    const hadOldMember = this.#runtime.monotonicMs() - this.#hadOldMemberAtMs < leaseExpiryMs;
-    return hadOldMember || hasOldMember(this.#ring.map) ? sleep(this.#runtime, leaseExpiryMs) : undefined;
+    return this.#runtime.monotonicMs() < this.#oldLeasesEndAtMs
+      ? sleep(this.#runtime, leaseExpiryMs)
+      : undefined;
   }
 
   /** Resolves when no lease from these sponsors lacks the note, or `isWanted` has become false. */
@@ -128,6 +133,7 @@ export class Revocations {
   }
 
   #review(): void {
+    this.#departed = this.#ring.departed();
     for (const wait of this.#waits) if (this.hasDeparted(wait.reader)) wait.end();
   }
 }

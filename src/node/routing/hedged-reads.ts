@@ -193,10 +193,8 @@ export class Hedge implements Sendable {
     (this.hasStarted ? this.frame : this.operation.frame)?.markLate();
     if (mayAsk && !this.hasStarted) this.start();
     else if (mayAsk && this.hasAlternative) this.#askNext();
-    else {
-      this.#untried = [];
-      this.operation.notAnswered();
-    }
+    else this.#untried = [];
+    this.operation.notAnswered();
   }
 
   done(_number: number, result: Result, node?: string): void {

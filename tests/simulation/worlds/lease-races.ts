@@ -191,6 +191,14 @@ const races: Record<string, (race: Race) => Promise<void>> = {
     cluster.kill(owner);
     if (isGone) race.expect(await race.settle(race.writer.library!.get("unread")), undefined, "revived");
   },
+  async "the owner crashes, and a client hasn't seen the new map"(race) {
+    const client = race.cluster.start("c1", "client");
+    await race.sim.runUntil(() => client.state === "up", timeoutMs);
+    await race.read(client.library!, 1_000);
+    race.cluster.cutFromStore(client.id);
+    race.cluster.kill(race.owner);
+    await race.writeWhileReading(client.library!);
+  },
 };
 
 export const leaseRaceCount: number = Object.keys(races).length;

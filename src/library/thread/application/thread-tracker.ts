@@ -1,5 +1,5 @@
 /** Tracks near-cache entries for a node on its own thread, through the `ValidityTable`. */
-import type { Runtime } from "../../../base/runtime.ts";
+import { type Runtime, settledWithin } from "../../../base/runtime.ts";
 import type { Request } from "../../../engine/keyspace/operation.ts";
 import { selectorsOf } from "../../../engine/keyspace/selectors.ts";
 import { changesValue } from "../../../engine/operations/execute.ts";
@@ -16,6 +16,8 @@ import type { ValidityTable } from "./validity-table.ts";
 
 /** The number of hash slots for pending writes. A write suspends the entries of all keys in its slot. */
 const writeSlots = 4_096;
+/** Covers a thread that hangs or is being replaced. The reads then take the ordinary path, which has a deadline. */
+const renewalWaitMsMax = 2_000;
 const hitsPerReportMax = 65_536;
 /** A placeholder, which the node's thread replaces with the real reader session. */
 const anySession = 0;
@@ -94,7 +96,7 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
     const running = this.#renewals.get(partition);
     if (running !== undefined && askedAtMs - running.askedAtMs < sharedRenewalMs) return running.ended;
     const forget = (): void => void this.#renewals.delete(partition);
-    const ended = this.#renew(partition).then(forget, forget);
+    const ended = settledWithin(this.#runtime, this.#renew(partition), renewalWaitMsMax).then(forget);
     this.#renewals.set(partition, { askedAtMs, ended });
     return ended;
   }
