@@ -95,7 +95,9 @@ test("a successor of the last release's owner outwaits its leases, and near cach
   const old = await cluster.spawn("old", { script: programOf(lastRelease.commit) }).serving();
   const oldClient = await start("client", build);
   const [member, client] = [await start("member"), await start("client")];
-  await expect.poll(() => member.run("return (await cache.status()).under_replicated")).toEqual([]);
+  const incomplete =
+    "const s = await cache.status(); return s.moving_partitions + s.under_replicated_partitions";
+  await expect.poll(() => member.run(incomplete)).toBe(0);
   const write = (value: number) => member.run(`await cache.setMany(${list}.map((key) => [key, ${value}]))`);
   const peeked = `return ${list}.flatMap((key) => cache.peek(key) ?? [])`;
   await write(1);

@@ -119,11 +119,11 @@ const races: Record<string, (race: Race) => Promise<void>> = {
     await race.wait(700);
     await race.writeWhileReading();
   },
-  async "the sponsors crash just after a renewal"(race) {
+  async "the sponsors crash just before their note"(race) {
     race.cluster.cutFromStore(race.reader.id);
     race.cut(race.owner, race.reader);
-    for (const node of race.sponsors)
-      if (node !== race.owner && node !== race.replica) race.cluster.kill(node);
+    const crashing = race.sponsors.filter((node) => node !== race.owner && node !== race.replica);
+    for (const node of crashing) race.sim.schedule(145, () => race.cluster.kill(node));
     await race.writeWhileReading();
   },
   async "the owner crashes, and the reader hears only its sponsors"(race) {
@@ -198,6 +198,13 @@ const races: Record<string, (race: Race) => Promise<void>> = {
     race.cluster.cutFromStore(client.id);
     race.cluster.kill(race.owner);
     await race.writeWhileReading(client.library!);
+  },
+  async "the owner hands over, and the reader hasn't seen the new map"(race) {
+    const { cluster, owner, reader, writer } = race;
+    cluster.cutFromStore(reader.id);
+    void owner.cache!.evacuate();
+    await race.sim.runUntil(() => writer.cache!.ring.nodeForPartition(0) !== owner.id, timeoutMs);
+    await race.writeWhileReading();
   },
 };
 
