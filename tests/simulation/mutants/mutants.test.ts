@@ -246,7 +246,6 @@ test.each(Object.keys(mutants) as Bug[])("the simulator finds the mutant %s", as
     }
   }
   expect(found, `not found within ${seeds} seeds`).toBeDefined();
-  if (found !== first) console.log(`FIRST ${bug} ${found}`);
   activeMutant.name = undefined;
   const run = `${profile} ${found}`;
   if (sound.has(run)) return;
