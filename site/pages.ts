@@ -85,6 +85,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
       "postgres",
       "query-cache",
       "requests",
+      "leases",
       "thread",
       "transactions",
       "scripts",
