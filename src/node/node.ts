@@ -178,15 +178,8 @@ export class CacheNode implements CacheService {
     if (isWindowUpdate(request)) {
       if (!this.#closed) sendWindowUpdate(this.#parts.router, request as AtomicBatch);
       done(undefined, null, this.nodeId);
-    } else this.#execute(request, done, deadlineMs, via, false);
-  }
-
-  /** As {@link execute}, for a library read that its caller can do without: see `ClientAnswer.isOptional`. */
-  tryRead(request: Request, done: Done, waitMs: number): void {
-    this.#execute(request, done, waitMs, Via.library, true);
-  }
-
-  #execute(request: Request, done: Done, deadlineMs: number, via: Via, isOptional: boolean): void {
+      return;
+    }
     const { nodeId } = this;
     if (this.#closed) {
       this.#parts.counters?.failed(via, kindOf(request), "CLOSED");
@@ -195,12 +188,11 @@ export class CacheNode implements CacheService {
     }
     const { router } = this.#parts;
     // Waits for locks and loads have their own deadline, and probes have no key. Neither should delay a shutdown.
-    const isAwaited =
-      (isOptional || deadlineMs === this.#config.requestDeadlineMs) && request.keys.length > 0;
+    const isAwaited = deadlineMs === this.#config.requestDeadlineMs && request.keys.length > 0;
     const partition = router.partitionOf(request);
     // The Redis server times whole commands instead.
     const timed = via === Via.redis ? done : this.#tracked(request, via, isAwaited, done);
-    const client = new ClientAnswer(router, via, deadlineMs, isOptional).begin(request, partition, {
+    const client = new ClientAnswer(router, via, deadlineMs).begin(request, partition, {
       done: (_, result, node = nodeId) => timed(undefined, result, node),
       failed: (_, error) => timed(error, null, nodeId),
     });

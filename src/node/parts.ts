@@ -124,6 +124,8 @@ function connect(parts: NodeParts, { log, runtime }: CacheNodeOptions): void {
   lease.on("note", (note) => revoke(note.partitions));
   near?.on("used", partitions.markUsed);
   host.on("wake", (partition) => router.room.wake(partition));
+  host.on("sealed", (partition) => router.replicas?.sealed(partition));
+  host.on("handed", (partition, visible) => router.replicas?.handed(partition, visible));
   host.on("completed", (sequence, answer) => router.unanswered.completed(sequence, answer));
   ring.on("map", (map, previous) => {
     host.mapChanged();

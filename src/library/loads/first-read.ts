@@ -1,8 +1,10 @@
 /** The read with which `getOrSet` begins. If it misses at the owner, it also serves as the first load request. */
 
+import { RingcacheError } from "../../base/errors.ts";
+import { raceTimeout } from "../../base/runtime.ts";
 import type { Operation } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
-import { isLoaded, type Loaded, type LoadTerms, readOrLoadOf } from "../../engine/operations/types/loads.ts";
+import { isLoaded, type Loaded, readOrLoadOf } from "../../engine/operations/types/loads.ts";
 import { timeoutMsOf } from "../options/calls.ts";
 import { eagerOf, hardTimeoutMsOf, type LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type ReadRules } from "../requests/reading.ts";
@@ -16,9 +18,12 @@ export class FirstRead implements ReadRules<Negative> {
   readonly ifNegative: Negative = negative;
   readonly #scope: Scope<unknown>;
   readonly limits: LoadOptions;
-  /** The load request, while the owner may have executed it and its reply hasn't been taken. */
-  #sent: { readonly read: Operation; readonly terms: LoadTerms } | undefined;
+  /** The load request, until its outcome has been taken. */
+  #sent:
+    | { readonly key: Buffer; readonly answer: Promise<unknown>; readonly guarded: Promise<unknown> }
+    | undefined;
   #loaded: Loaded | undefined;
+  #isHit = false;
 
   constructor(scope: Scope<unknown>, options: LoadOptions) {
     const { eager = scope.defaults?.eager } = options;
@@ -31,43 +36,53 @@ export class FirstRead implements ReadRules<Negative> {
     return loadStateOf(this.#scope.host).loads;
   }
 
-  /** Sends the read with one short attempt. After a failure, `KeyLoad` retries, falls back or reports the error. */
+  /** Rejects when the key's circuit opens or the call's timeout ends. `KeyLoad` then falls back or reports the error. */
   send<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined> {
     const scope = this.#scope;
-    const { breaker } = scope.host;
+    const { breaker, runtime } = scope.host;
     const { timeout, hardTimeout = scope.defaults?.hardTimeout } = this.limits;
-    const attemptMs =
-      timeout === undefined ? breaker.slowMs : Math.min(breaker.slowMs, timeoutMsOf(timeout) / 2);
+    const timeoutMs = timeout === undefined ? undefined : timeoutMsOf(timeout);
     const terms = {
       call: this.#loads.nextCall(),
       lifeMs: hardTimeoutMsOf(hardTimeout),
       eager: eagerOf(this.eager),
     };
-    this.#sent = { read, terms };
-    const decodeEither = (result: Result): T | undefined => {
-      if (isLoaded(result)) {
-        this.#loaded = copyOfLoaded(result);
-        return undefined;
-      }
-      this.#sent = undefined;
-      return decode(result);
-    };
-    return scope.execute(readOrLoadOf(read, terms), decodeEither, undefined, attemptMs);
+    const key = read.keys[0]!.buffer;
+    const answer = scope.execute(readOrLoadOf(read, terms), (result) => {
+      this.#isHit = !isLoaded(result);
+      if (this.#isHit) return decode(result);
+      this.#loaded = copyOfLoaded(result);
+      return undefined;
+    });
+    let guarded = breaker.guard(key, answer, "none");
+    if (timeoutMs !== undefined) {
+      guarded = raceTimeout(runtime, guarded, timeoutMs, () => {
+        throw new RingcacheError("DEADLINE_EXCEEDED", `the cache did not answer within ${timeoutMs} ms`);
+      });
+    }
+    this.#sent = { key, answer, guarded };
+    return guarded;
   }
 
-  /** Returns the reply to the load request, if one was sent, at most once. For `reader`, see `LoadRequest`. */
-  take(reader?: number): Promise<Loaded> | undefined {
+  /** Returns the outcome of the load request, if one was sent, at most once. */
+  take(): Promise<Loaded> | undefined {
     const sent = this.#sent;
-    if (sent === undefined) return undefined;
     this.#sent = undefined;
-    return this.#loaded === undefined
-      ? this.#loads.repeat(sent.read.keys[0]!.buffer, sent.terms, reader)
-      : Promise.resolve(this.#loaded);
+    if (sent === undefined || this.#isHit) return undefined;
+    if (this.#loaded !== undefined) return Promise.resolve(this.#loaded);
+    // The caller has stopped waiting, but the reply may still bring a token.
+    this.#loads.decline(
+      sent.key,
+      sent.answer.then(() => this.#loaded),
+    );
+    return sent.guarded as Promise<never>;
   }
 
-  /** Gives up the token, unless the reply has been taken. */
+  /** Gives up the token, unless the outcome has been taken. */
   release(): void {
-    if (this.#sent !== undefined) this.#loads.decline(this.#sent.read.keys[0]!.buffer, this.take()!);
+    const key = this.#sent?.key;
+    const taken = this.take();
+    if (taken !== undefined) this.#loads.decline(key!, taken);
   }
 }
 

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { RingcacheError } from "../../base/errors.ts";
 import { Code } from "../../engine/keyspace/operation.ts";
+import { detached } from "../../engine/keyspace/result.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import { type Cache, createCache, Embedded } from "../../index.ts";
 
@@ -24,37 +24,58 @@ test.each([
   [{ ttl: 600, eager: 0.9 }, Code.find],
 ])("a remote getOrSet hit with %o is one read", async (options, code) => {
   await member.getOrSet("hit", () => "value", options);
-  const [reads, others] = [vi.spyOn(client.node, "tryRead"), vi.spyOn(client.node, "execute")];
-  onTestFinished(() => void vi.restoreAllMocks());
-  // A read that a busy machine delays is repeated as a load.
-  await expect
-    .poll(async () => {
-      vi.clearAllMocks();
-      const value = await client.getOrSet("hit", () => "loaded", options);
-      return [value, reads.mock.calls.map(([request]) => readCodeOf(request)), others.mock.calls.length];
-    })
-    .toEqual(["value", [code], 0]);
+  const spy = vi.spyOn(client.node, "execute");
+  onTestFinished(() => spy.mockRestore());
+  expect(await client.getOrSet("hit", () => "loaded", options)).toBe("value");
+  expect(keyedReads(spy.mock.calls)).toEqual([code]);
 });
 
-/** The owner executes the client's next first read, but its reply doesn't arrive in time. */
-function loseNextReply(): void {
-  const { node } = client;
-  const spy = vi.spyOn(node, "tryRead").mockImplementationOnce((request, done) => {
-    node.execute(request, () => done(new RingcacheError("DEADLINE_EXCEEDED", "no reply"), null, ""));
-  });
-  onTestFinished(() => spy.mockRestore());
+/** Leaves out the circuit breaker's probes. */
+function keyedReads(calls: Parameters<Cache["node"]["execute"]>[]): number[] {
+  return calls.filter(([{ keys }]) => keys.length > 0).map(([request]) => readCodeOf(request));
 }
 
-test("getOrSet and getOrSetMany recover a token whose reply was lost", async () => {
-  loseNextReply();
-  expect(await client.getOrSet("lost", () => 1, { hardTimeout: "1h" })).toBe(1);
-  loseNextReply();
-  await client.getOrSetMany(["lost-many"], () => [["lost-many", 2]], { hardTimeout: "1h" });
-  expect([await member.get("lost"), await member.get("lost-many")]).toEqual([1, 2]);
+/** The owner executes the client's next request, but its reply is held until `deliver` is called. */
+function holdNextReply() {
+  const { node } = client;
+  const [executed, delivered] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const execute = node.execute.bind(node);
+  const spy = vi.spyOn(node, "execute").mockImplementationOnce((request, done) => {
+    execute(request, (error, result, from) => {
+      const kept = detached(result);
+      executed.resolve();
+      void delivered.promise.then(() => done(error, kept, from));
+    });
+  });
+  onTestFinished(() => spy.mockRestore());
+  return { calls: spy.mock.calls, executed: executed.promise, deliver: delivered.resolve };
+}
+
+test("a slow first read is awaited, and not repeated", async () => {
+  await member.set("slow", "value");
+  const { calls, deliver } = holdNextReply();
+  const reading = client.getOrSet("slow", () => "loaded");
+  // The probes show that the read counts as slow.
+  await expect.poll(() => calls.length).toBeGreaterThan(1);
+  deliver();
+  expect(await reading).toBe("value");
+  expect(keyedReads(calls)).toEqual([Code.get]);
 });
 
-test("a getOrSet that runs no factory releases a token whose reply was lost", async () => {
-  loseNextReply();
+const impatient = { timeout: 0.05, hardTimeout: "1h" } as const;
+
+test.each([
+  ["getOrSet", (key: string) => client.getOrSet(key, () => 1, impatient)],
+  ["getOrSetMany", (key: string) => client.getOrSetMany([key], () => [[key, 1]], impatient)],
+])("%s returns a token that arrives after its timeout", async (key, load) => {
+  const { executed, deliver } = holdNextReply();
+  await Promise.allSettled([load(key), executed]);
+  deliver();
+  await member.getOrSet(key, () => 2, { hardTimeout: "1h" });
+  expect(await member.get(key)).toBe(2);
+});
+
+test("a getOrSet that runs no factory returns its token", async () => {
   const failed = client.getOrSet("released", () => 1, { ttl: -1, hardTimeout: "1h" });
   await expect(failed).rejects.toMatchObject({ code: "TTL_INVALID" });
   await member.getOrSet("released", () => 2, { hardTimeout: "1h" });

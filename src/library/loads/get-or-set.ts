@@ -20,8 +20,7 @@ export function getOrSet<V>(
   factory: Factory<V>,
   options: LoadOptions = noOptions,
 ): Promise<V | undefined> {
-  const { host } = scope;
-  const { runtime } = host;
+  const { runtime } = scope.host;
   const { forceFresh, signal } = options;
   const first = new FirstRead(scope, options);
   const found = forceFresh === true || signal?.aborted ? undefined : tryHit(scope, key, first);
@@ -31,8 +30,6 @@ export function getOrSet<V>(
   const askedAtMs = runtime.monotonicMs();
   // `miss` runs as a promise callback, so the factory inherits the caller's async context.
   const miss = (): Promise<V | undefined> => {
-    const { breaker } = host;
-    if (runtime.monotonicMs() - askedAtMs >= breaker.slowMs) breaker.suspect(scope.key(key));
     const loaded = load(scope, key, factory, options, { askedAtMs, first });
     first.release();
     return keptAlive(runtime, loaded);

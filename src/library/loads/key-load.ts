@@ -120,7 +120,7 @@ export class KeyLoad<V> {
     while (this.#runtime.monotonicMs() < untilMs) {
       const answer = forceFresh
         ? this.#loads.force(this.#key, hardTimeoutMs)
-        : (first?.take(reader) ?? this.#loads.request(this.#key, hardTimeoutMs, eager, reader));
+        : (first?.take() ?? this.#loads.request(this.#key, hardTimeoutMs, eager, reader));
       let loaded: Loaded;
       try {
         loaded = await this.#withTimeout(answer, () => this.#throwTimeout("the cache did not answer"));

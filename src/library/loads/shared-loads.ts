@@ -21,7 +21,6 @@ import {
   abandonOf,
   type Loaded,
   type LoadRequest,
-  type LoadTerms,
   loadedOf,
   loadOf,
 } from "../../engine/operations/types/loads.ts";
@@ -102,16 +101,6 @@ export class SharedLoads {
     return answer;
   }
 
-  /** Repeats an unanswered request, even if the circuit is open: only its reply reveals a token that was granted. */
-  repeat(key: Buffer, terms: LoadTerms, reader?: number): Promise<Loaded> {
-    const request = loadOf(key, { ...terms, waitMs: 0, waitsForLoad: false, reader });
-    const answer = send(this.#host, request, copyOfLoaded);
-    return this.#host.breaker.guard(key, answer, "none").catch((error: unknown) => {
-      this.decline(key, answer);
-      throw error;
-    });
-  }
-
   /** Asks for the right to load the value, whatever is stored or being loaded. */
   async force(key: Buffer, lifeMs: number): Promise<Loaded> {
     if (this.#host.handle.joining !== undefined) await this.#joined(key);
@@ -129,11 +118,11 @@ export class SharedLoads {
    * Called when the caller stops waiting for `answer`. If the load is granted late, it is abandoned, because
    * it would otherwise block the key until the hard timeout.
    */
-  decline(key: Buffer, answer: Promise<Loaded>): void {
+  decline(key: Buffer, answer: Promise<Loaded | undefined>): void {
     answer
-      .then(({ status, token }) => {
-        if (status !== Status.granted) return undefined;
-        return this.abandon(key, token, { outcome: "declined" });
+      .then((loaded) => {
+        if (loaded?.status !== Status.granted) return undefined;
+        return this.abandon(key, loaded.token, { outcome: "declined" });
       })
       .catch(() => {});
   }

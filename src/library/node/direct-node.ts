@@ -130,12 +130,11 @@ export class DirectNode implements NodeHandle {
     return snapshot === undefined ? 0 : snapshot.epoch + snapshot.copyBytesSent;
   }
 
-  execute(request: Request, done: Done, deadlineMs?: number, isOptional = false): void {
+  execute(request: Request, done: Done, deadlineMs?: number): void {
     const node = this.#started?.node;
     this.near?.lapsedHits.precede(request);
     if (node === undefined)
       this.onceJoined(deadlineMs, done, (leftMs) => this.execute(request, done, leftMs));
-    else if (isOptional) node.tryRead(withHolder(request, node.ring.incarnation), done, deadlineMs!);
     else if (request.keys.length === 0 && mayChange(request)) this.#invalidate(request, done, deadlineMs);
     else node.execute(withHolder(request, node.ring.incarnation), done, deadlineMs);
   }

@@ -73,11 +73,8 @@ export interface NodeHandle extends HandoverProgress {
   /** See `CacheNode.loss`. Valid only while the process exits. */
   readonly loss: RingcacheError | undefined;
 
-  /**
-   * Like `CacheNode.execute`, but waits for the node to join, and names the node as the holder of a load. `isOptional`
-   * marks a read that its caller can do without: it gets one attempt, and a failure isn't counted.
-   */
-  execute(request: Request, done: Done, deadlineMs?: number, isOptional?: boolean): void;
+  /** Like `CacheNode.execute`, but waits for the node to join, and names the node as the holder of a load. */
+  execute(request: Request, done: Done, deadlineMs?: number): void;
   /** Sends the queued requests and delivers the results that have arrived, without waiting for the event loop. */
   poll(): void;
   /** Puts the node on standby after a signal; it keeps executing operations. Stops a first join that is pending. */

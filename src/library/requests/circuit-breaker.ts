@@ -32,7 +32,7 @@ type Target = Buffer | number;
 
 export class CircuitBreaker {
   /** The request duration after which probing starts. */
-  readonly slowMs: number;
+  readonly #slowMs: number;
   /** All circuits open when no probe at all is answered for this long and no member is reachable. */
   readonly #clusterOutageMs: number;
   /** One partition's circuit opens after this long: just before the slow request reaches its deadline. */
@@ -51,8 +51,8 @@ export class CircuitBreaker {
     const { requestDeadlineMs, runtime } = handle;
     this.#handle = handle;
     this.#runtime = runtime;
-    this.slowMs = Math.min(slowMsMax, requestDeadlineMs / 4);
-    this.#partitionOutageMs = requestDeadlineMs - 2 * this.slowMs;
+    this.#slowMs = Math.min(slowMsMax, requestDeadlineMs / 4);
+    this.#partitionOutageMs = requestDeadlineMs - 2 * this.#slowMs;
     this.#clusterOutageMs = Math.min(outageMsMax, this.#partitionOutageMs);
   }
 
@@ -100,24 +100,24 @@ export class CircuitBreaker {
           return;
         }
         timer = this.#runtime.after(delayMs, () => {
-          this.suspect(key);
-          check(this.slowMs);
+          this.#suspect(key);
+          check(this.#slowMs);
         });
       };
-      check(blockingMs + this.slowMs);
+      check(blockingMs + this.#slowMs);
       void request.then(resolve, reject).then(() => timer?.cancel());
     });
   }
 
   /** Starts probing, because a request for the key has been slow. */
-  suspect(key: Target): void {
+  #suspect(key: Target): void {
     if (this.#handle.joining !== undefined) return;
     const nowMs = this.#runtime.monotonicMs();
     if (!this.#isSilent && nowMs - this.#sampledAtMs >= this.#clusterOutageMs) {
       this.#sampledAtMs = nowMs;
       this.#isSilent = true;
       this.#areMembersDown = false;
-      this.#runtime.after(this.slowMs, () => void this.#dialMembers(nowMs));
+      this.#runtime.after(this.#slowMs, () => void this.#dialMembers(nowMs));
       const { partitionCount } = this.#handle.facts;
       const step = Math.ceil(partitionCount / sampledPartitionsMax);
       for (let partition = 0; partition < partitionCount; partition += step) this.#probe(partition);

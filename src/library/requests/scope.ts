@@ -216,24 +216,17 @@ export class Scope<V> {
   }
 
   /** Like {@link executeUnchecked}, but rejects with KEY_INVALID if a lock has the request's key. */
-  execute<T>(
-    request: Request,
-    decode: (result: Result) => T,
-    call?: CallOptions,
-    attemptMs?: number,
-  ): Promise<T> {
+  execute<T>(request: Request, decode: (result: Result) => T, call?: CallOptions): Promise<T> {
     const key = request.keys[0];
-    if (key === undefined || !mayBeLockSpan(key))
-      return this.executeUnchecked(request, decode, call, attemptMs);
+    if (key === undefined || !mayBeLockSpan(key)) return this.executeUnchecked(request, decode, call);
     const checked = this.executeUnchecked(
       operation(Code.find, [key], { flags: FindFlag.withoutValue }),
       (result) => refuseLock(foundOf(result)),
       call,
-      attemptMs,
     );
     const sent = this.host.unsent.after(
       checked,
-      () => ({ answer: this.#sender(this.host, request, decode, call, attemptMs) }),
+      () => ({ answer: this.#sender(this.host, request, decode, call) }),
       "unknown",
     );
     this.host.trackPendingWrite(key, sent);
@@ -241,18 +234,13 @@ export class Scope<V> {
   }
 
   /** Like {@link send}, but waits for any write of the request's key that is still being compressed. */
-  executeUnchecked<T>(
-    request: Request,
-    decode: (result: Result) => T,
-    call?: CallOptions,
-    attemptMs?: number,
-  ): Promise<T> {
+  executeUnchecked<T>(request: Request, decode: (result: Result) => T, call?: CallOptions): Promise<T> {
     const { host } = this;
     // `nearFor` records most reads, but not scans or writes that return a value.
     recordRead();
     const before = host.pendingWrite(request.keys[0]);
-    if (before === undefined) return this.#sender(host, request, decode, call, attemptMs);
-    return host.unsent.after(before, () => this.#sender(host, request, decode, call, attemptMs), "unknown");
+    if (before === undefined) return this.#sender(host, request, decode, call);
+    return host.unsent.after(before, () => this.#sender(host, request, decode, call), "unknown");
   }
 
   /**

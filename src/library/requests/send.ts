@@ -23,15 +23,12 @@ const timeoutGraceMs = 20;
 /**
  * Executes the request and resolves with `decode(result)`. The result's bytes are valid only during that callback. A
  * failure result rejects with WRONG_TYPE or FIELD_INVALID. Invalid or aborted `call` options throw synchronously.
- *
- * @param attemptMs Makes the request an optional read, which gets one attempt of at most this duration.
  */
 export function send<T>(
   { handle }: Pick<Host, "handle">,
   request: Request,
   decode: (result: Result) => T,
   call?: CallOptions,
-  attemptMs?: number,
 ): Promise<T> {
   const timeoutMs = call?.timeout === undefined ? undefined : timeoutMsOf(call.timeout);
   throwIfAborted(call?.signal);
@@ -53,7 +50,7 @@ export function send<T>(
         reject(thrown);
       }
     };
-    handle.execute(request, done, attemptMs ?? timeoutMs, attemptMs !== undefined);
+    handle.execute(request, done, timeoutMs);
     if (isDone) return;
     // This is the hot path: `keptAlive` would add promises, even to operations that complete synchronously.
     release = handle.runtime.keepAlive?.();
@@ -74,10 +71,9 @@ export function sendFailingFast<T>(
   request: Request,
   decode: (result: Result) => T,
   call?: CallOptions,
-  attemptMs?: number,
 ): Promise<T> {
   const target = ("partition" in request ? request.partition : undefined) ?? request.keys[0]!.buffer;
-  const sendNow = (): Promise<T> => send(host, request, decode, call, attemptMs);
+  const sendNow = (): Promise<T> => send(host, request, decode, call);
   return host.breaker.call(target, outcomeOnceSent(request), sendNow, blockingMsOf(request));
 }
 

@@ -77,6 +77,10 @@ export interface CacheHostOptions {
 export interface HostEvents {
   /** The requests that are waiting for the partition should be retried. */
   wake: [partition: number];
+  /** A handover has begun. */
+  sealed: [partition: number];
+  /** It has succeeded, and this node's data is now a replica. `visible`: see `OwnedPartition.visible`. */
+  handed: [partition: number, visible: number];
   /** See `UnansweredWrites.completed`. */
   completed: [sequence: number, answer: WriteAnswer];
 }
@@ -408,6 +412,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     const owned = this.#options.partitions.present(partition);
     owned.serving = false;
     owned.isLoading = false;
+    this.emit("sealed", partition);
     const sendingWindows = this.#windowHandover.send(partition);
     if (sendingWindows !== undefined) await sendingWindows;
     const { watches } = this.#options;
@@ -434,6 +439,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       `this node lost partition ${partition} before its replicas had confirmed the operation`,
       { outcome: "unknown" },
     );
+    const visible = partitions.find(partition)?.visible;
     const owned = partitions.remove(partition, error);
     const assignment = ring.map.assignments[partition]!;
     // The partition may already have returned to this node, through maps that this node skipped.
@@ -444,6 +450,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
         this.#replicas.delete(partition);
     } else if (owned !== undefined && how === "handed" && named) {
       this.#replicas.keep(partition, formerOwnerReplicaOf(owned.data, owned.since));
+      this.emit("handed", partition, visible!);
     } else {
       this.#replicas.delete(partition);
       discard(owned?.data);

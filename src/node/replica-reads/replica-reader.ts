@@ -18,7 +18,13 @@ import type { ReaderLease } from "../leases/reader-lease.ts";
 import type { Listener } from "../protocol/answers.ts";
 import type { Replicas } from "../replication/replicas.ts";
 import { ReadableReplica, type ReadableReplicaContext } from "./readable-replica.ts";
-import { decodeRights, decodeWatermarks, encodeReplicaRefs, type ReplicaRef } from "./rights-wire.ts";
+import {
+  decodeRights,
+  decodeWatermarks,
+  encodeReplicaRefs,
+  type ReadRight,
+  type ReplicaRef,
+} from "./rights-wire.ts";
 
 export interface ReplicaReaderOptions extends Omit<ReadableReplicaContext, "tokenBase"> {
   readonly ring: Ring;
@@ -51,6 +57,8 @@ export class ReplicaReader {
   readonly #readable = new Map<number, ReadableReplica>();
   /** By the incarnation of an owner: the partitions of the unanswered request that haven't been revoked since. */
   readonly #requested = new Map<string, Set<number>>();
+  /** The partitions that this node has begun to hand over, and that haven't been revoked since. */
+  readonly #sealed = new Set<number>();
   readonly #readsMin: number;
   /** The reads since the last review, which is when the lease is renewed. */
   #reads = 0;
@@ -130,11 +138,25 @@ export class ReplicaReader {
     else void lease.cover(startMs).then(answer);
   }
 
+  /** Counts as a request for the right, because the next owner assumes that every replica has it. */
+  sealed(partition: number): void {
+    if (this.isOn) this.#sealed.add(partition);
+  }
+
+  /** Keeps a former owner's data readable, because a node that has just joined is the likeliest to be slow. */
+  handed(partition: number, visible: number): void {
+    const { replicas, runtime } = this.#options;
+    if (!this.#sealed.delete(partition) || this.#isClosed || !this.#isListed(partition)) return;
+    const nowMs = runtime.wallMs() + replicas.get(partition)!.clockOffsetMs;
+    this.#accept({ partition, session: 0, visible, nowMs }, runtime.monotonicMs());
+  }
+
   /** Ends the rights for these partitions. Only a later request regains one. */
   revoke(partitions: Iterable<number>): void {
     for (const partition of partitions) {
       this.#readable.get(partition)?.close();
       this.#readable.delete(partition);
+      this.#sealed.delete(partition);
       for (const requested of this.#requested.values()) requested.delete(partition);
     }
     if (!this.#isRefreshSoon) this.#scheduleRefresh(true);
@@ -175,7 +197,7 @@ export class ReplicaReader {
         const [owner, replica] = [memberOf(ring.map, id), this.#options.replicas.get(partition)];
         const isDue =
           this.#readable.get(partition)?.isDue(runtime.monotonicMs() - refreshEveryMs / 2) ?? true;
-        isIncomplete ||= replica?.reads === undefined;
+        isIncomplete ||= replica?.reads === undefined || replica.from !== owner?.incarnation;
         if (!isDue || owner === undefined || replica?.from !== owner.incarnation) continue;
         byOwner.set(owner, [...(byOwner.get(owner) ?? []), { partition, session: replica.session }]);
       }
@@ -186,7 +208,7 @@ export class ReplicaReader {
   }
 
   async #request(owner: Member, held: readonly ReplicaRef[]): Promise<void> {
-    const { lease, replicas, ring, runtime } = this.#options;
+    const { ring, runtime } = this.#options;
     const requested = new Set(held.map(({ partition }) => partition));
     this.#requested.set(owner.incarnation, requested);
     const askedAtMs = runtime.monotonicMs();
@@ -196,16 +218,22 @@ export class ReplicaReader {
     this.#requested.delete(owner.incarnation);
     for (const right of this.#isClosed ? [] : rights) {
       const { partition } = right;
-      if (!requested.has(partition) || !this.#isListed(partition) || !this.#follows(owner, right)) continue;
-      let readable = this.#readable.get(partition);
-      if (readable === undefined || readable.source.isOver) {
-        const context = { ...this.#options, tokenBase: () => tokenBaseOf(ring.map) };
-        readable = new ReadableReplica(partition, replicas.get(partition)!, context);
-        readable.source.leaseEndsAtMs = lease.endsAtMs;
-        this.#readable.set(partition, readable);
-      }
-      readable.refresh(right, askedAtMs);
+      if (requested.has(partition) && this.#isListed(partition) && this.#follows(owner, right))
+        this.#accept(right, askedAtMs);
     }
+  }
+
+  #accept(right: ReadRight, askedAtMs: number): void {
+    const { lease, replicas, ring } = this.#options;
+    const { partition } = right;
+    let readable = this.#readable.get(partition);
+    if (readable === undefined || readable.source.isOver) {
+      const context = { ...this.#options, tokenBase: () => tokenBaseOf(ring.map) };
+      readable = new ReadableReplica(partition, replicas.get(partition)!, context);
+      readable.source.leaseEndsAtMs = lease.endsAtMs;
+      this.#readable.set(partition, readable);
+    }
+    readable.refresh(right, askedAtMs);
   }
 
   #isListed(partition: number): boolean {

@@ -18,7 +18,6 @@ const partitionsShownMax = 10;
  */
 export class AllPartitions implements InvalidationCall {
   readonly request: AtomicBatch;
-  readonly isOptional = false;
   sequence = 0;
   readonly incarnation: string;
   readonly #router: InvalidationContext;

@@ -25,17 +25,12 @@ export interface AnswerContext {
 
 /** What the router needs of a {@link ClientAnswer}. */
 export type Answer = Readonly<
-  Pick<
-    ClientAnswer,
-    "deadlineMs" | "deadlineAtMs" | "isOptional" | "span" | "defer" | "extendDeadline" | keyof Listener
-  >
+  Pick<ClientAnswer, "deadlineMs" | "deadlineAtMs" | "span" | "defer" | "extendDeadline" | keyof Listener>
 >;
 
 export class ClientAnswer implements Listener {
   /** How long the operation may take. */
   readonly deadlineMs: number;
-  /** A read that its caller can do without: it gets one attempt, and a failure isn't counted. */
-  readonly isOptional: boolean;
   /** On the monotonic clock. Set by {@link defer}. */
   deadlineAtMs = 0;
   /** May be replaced while the result waits. */
@@ -51,11 +46,10 @@ export class ClientAnswer implements Listener {
   /** The start time on the monotonic clock. Negative if the operation isn't timed. */
   #fromMs = -1;
 
-  constructor(context: AnswerContext, via: Via | undefined, deadlineMs: number, isOptional = false) {
+  constructor(context: AnswerContext, via: Via | undefined, deadlineMs: number) {
     this.#context = context;
     this.#via = via;
     this.deadlineMs = deadlineMs;
-    this.isOptional = isOptional;
   }
 
   /** Starts an operation. The object can be reused once its listener has been called. */
@@ -81,7 +75,7 @@ export class ClientAnswer implements Listener {
 
   /** Returns false if the deadline is not extended. */
   extendDeadline(): boolean {
-    if (this.#via === undefined || this.isOptional) return false;
+    if (this.#via === undefined) return false;
     const firstAtMs = this.#fromMs + this.deadlineMs;
     this.deadlineAtMs = this.#context.extension.of(firstAtMs, this.#via);
     return this.deadlineAtMs > Math.max(firstAtMs, this.#context.runtime.monotonicMs());
@@ -106,11 +100,8 @@ export class ClientAnswer implements Listener {
   }
 
   failed(number: number, error: RingcacheError): void {
-    if (this.isOptional) this.span?.end("abandoned");
-    else {
-      this.#count(error);
-      this.span?.failed(error);
-    }
+    this.#count(error);
+    this.span?.failed(error);
     this.listener.failed(number, error);
   }
 

@@ -180,7 +180,7 @@ export class Hedge implements Sendable {
     this.request = plainReadOf(this.operation.request as Operation);
     this.atReplica = this.operation.passedSelectors();
     this.deadlineAtMs = runtime.monotonicMs() + ring.config.requestDeadlineMs;
-    // A former owner is listed first, and is the last to get the right to read.
+    // A former owner is listed first, and is the likeliest to be dropped.
     // The owner can answer a read that only waits for the caller's writes of other keys.
     const holders = this.operation.isBehind ? [owner, ...replicas] : replicas;
     const inOrder = holders.toSorted((a, b) => Number(a === ring.nodeId) - Number(b === ring.nodeId));

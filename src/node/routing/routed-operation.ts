@@ -328,8 +328,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
         break;
       case AnswerCode.alone:
         this.#isAlone = true;
-        if (this.#client.isOptional) this.expire();
-        else this.retry();
+        this.retry();
         break;
       case AnswerCode.late:
         this.expire();
@@ -408,7 +407,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
     const { room, runtime } = this.#router;
     if (this.#asksReplica()) return;
     this.#enter("waiting");
-    if (this.#client.isOptional || runtime.monotonicMs() >= this.deadlineAtMs) this.expire();
+    if (runtime.monotonicMs() >= this.deadlineAtMs) this.expire();
     else if (!room.enter(this, retryInMs)) this.#overloaded();
   }
 

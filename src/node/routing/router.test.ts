@@ -171,10 +171,7 @@ test("a Redis client's write outlasts its deadline while scripts run, up to a li
   expect(answers).toMatchObject([{ code: "DEADLINE_EXCEEDED", outcome: "none" }]);
 });
 
-test.each([
-  { who: "the library's read", via: Via.library, isOptional: false },
-  { who: "an optional read", via: Via.redis, isOptional: true },
-])("a script doesn't extend the deadline of $who", async ({ via, isOptional }) => {
+test("a script doesn't extend the deadline of the library's read", async () => {
   const { router, ring, runtime } = setUp();
   const errors: unknown[] = [];
   const read = ofKey(Code.get, Buffer.from("other"));
@@ -182,13 +179,7 @@ test.each([
     done: () => errors.push(undefined),
     failed: (_, { code }) => errors.push(code),
   };
-  router.execute(
-    read,
-    0,
-    new ClientAnswer(router, via, deadlineMs, isOptional).begin(read, 0, listener),
-    0,
-    2,
-  );
+  router.execute(read, 0, new ClientAnswer(router, Via.library, deadlineMs).begin(read, 0, listener), 0, 2);
   await runtime.advance(1_000);
   router.extension.renew();
   ring.calls.at(-1)!.reply(encodeRefusal(AnswerCode.late, 1));

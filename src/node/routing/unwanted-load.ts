@@ -11,7 +11,6 @@ const ignoring = { done(): void {}, failed(): void {} };
 export class UnwantedLoad implements Answer {
   readonly deadlineMs: number;
   readonly deadlineAtMs: number;
-  readonly isOptional = false;
   readonly span: undefined;
   readonly #router: RoutingContext;
   readonly #key: Buffer;

@@ -78,7 +78,7 @@ export function loadOf(key: Uint8Array, load: LoadRequest): Operation {
   });
 }
 
-export type LoadTerms = Pick<LoadRequest, "call" | "lifeMs" | "eager">;
+type LoadTerms = Pick<LoadRequest, "call" | "lifeMs" | "eager">;
 
 const noHolder = [spanOf(noBytes)];
 

@@ -63,14 +63,8 @@ export class PendingRequests {
     });
   }
 
-  /** For `isOptional` and `deadlineMs`, see {@link SentRequest}. */
-  add(
-    request: Request,
-    done: Done,
-    isOptional: boolean,
-    deadlineMs: number,
-    span: OpenSpan | undefined,
-  ): void {
+  /** For `deadlineMs`, see {@link SentRequest}. */
+  add(request: Request, done: Done, deadlineMs: number, span: OpenSpan | undefined): void {
     const trace = span?.context;
     const sizeBytes = sentSizeBytes(request, trace);
     if (this.#sizeBytes + sizeBytes > pendingBytesMax) {
@@ -89,7 +83,6 @@ export class PendingRequests {
     const pending = {
       id,
       request,
-      isOptional,
       deadlineMs,
       trace,
       done,

@@ -182,7 +182,7 @@ export class ThreadNode implements NodeHandle {
     return this.#link.backgroundProgress;
   }
 
-  execute(request: Request, done: Done, deadlineMs = 0, isOptional = false): void {
+  execute(request: Request, done: Done, deadlineMs = 0): void {
     if (this.#link.isClosed) {
       done(closedError(), null, "");
       return;
@@ -192,7 +192,7 @@ export class ThreadNode implements NodeHandle {
     this.#needsMember?.(false);
     this.#recordUsage();
     const span = this.spans && this.#spanOf(request, this.spans);
-    this.#requests.add(request, done, isOptional, deadlineMs, span);
+    this.#requests.add(request, done, deadlineMs, span);
   }
 
   poll(): void {

@@ -122,7 +122,7 @@ export class RequestServer {
   }
 
   #execute(sent: SentRequest, done: Done, deadlineMs: number | undefined): void {
-    const { id, request, isOptional, trace } = sent;
+    const { id, request, trace } = sent;
     if (this.#spans !== undefined)
       this.#spans.current = trace && {
         context: trace,
@@ -130,7 +130,7 @@ export class RequestServer {
       };
     const isNear = request.code === Code.nearFind || (request.code === Code.load && hasReader(request));
     const [tracked, stamped] = isNear ? this.#track(request, done) : [request, done];
-    this.#handle.execute(tracked, stamped, deadlineMs, isOptional);
+    this.#handle.execute(tracked, stamped, deadlineMs);
   }
 
   /** Names this node's session with the key's owner in the request, or makes it a plain one if there is no session. */

@@ -40,7 +40,7 @@ class Node {
   requests = 0;
 
   add(request: Request): void {
-    this.window.add({ id: this.requests++, request, isOptional: false, deadlineMs: 0, trace: undefined });
+    this.window.add({ id: this.requests++, request, deadlineMs: 0, trace: undefined });
   }
 
   answer(from = 0): void {

@@ -1,7 +1,7 @@
 /**
  * The format of operations and results between the threads, which always run the same build. Integers are big-endian.
  *
- *     requests   f64 the application's monotonic time; then per request: u32 ID, u8 isOptional, f64 deadline,
+ *     requests   f64 the application's monotonic time; then per request: u32 ID, f64 deadline,
  *                u32 length and bytes of the trace context, and an operation or a batch
  *     operation  u8 code, u32 flags, and three lists, each after a u32 count: keys, values (u32 length and bytes
  *                each) and numbers (f64)
@@ -33,8 +33,6 @@ import { errorOf, type SentError, sentErrorOf } from "./sent-error.ts";
 export interface SentRequest {
   readonly id: number;
   readonly request: Request;
-  /** See `NodeHandle.execute`. */
-  readonly isOptional: boolean;
   /** 0 for the node's default. */
   readonly deadlineMs: number;
   /** Undefined unless the operation is traced. */
@@ -42,7 +40,7 @@ export interface SentRequest {
 }
 
 export const requestsHeadBytes = 8;
-const requestHeadBytes = 17;
+const requestHeadBytes = 16;
 /** The fixed part of an operation or a batch. */
 const operationHeadBytes = 17;
 const batchHeadBytes = 13;
@@ -64,12 +62,11 @@ function operationSizeBytes({ keys, values, numbers }: Operation): number {
 }
 
 export function writeRequest(outbox: ThreadOutbox, sent: SentRequest, sizeBytes: number): void {
-  const { id, request, isOptional, deadlineMs, trace } = sent;
+  const { id, request, deadlineMs, trace } = sent;
   let at = outbox.reserve(sizeBytes);
   const { bytes } = outbox;
   at = putUint32(bytes, at, id);
-  bytes[at] = isOptional ? 1 : 0;
-  at = putSpan(bytes, bytes.writeDoubleBE(deadlineMs, at + 1), trace === undefined ? noTrace : spanOf(trace));
+  at = putSpan(bytes, bytes.writeDoubleBE(deadlineMs, at), trace === undefined ? noTrace : spanOf(trace));
   if (request.code !== atomicBatchCode) {
     putOperation(bytes, at, request);
     return;
@@ -117,11 +114,10 @@ export class RequestReader {
   next(): SentRequest | undefined {
     if (this.#at === this.#bytes.length) return undefined;
     const id = this.#integer();
-    const isOptional = this.#bytes[this.#at++] === 1;
     const deadlineMs = this.#number();
     const trace = this.#span(new Span());
     const request = this.#bytes[this.#at] === atomicBatchCode ? this.#batch() : this.#operation();
-    return { id, request, isOptional, deadlineMs, trace: trace.length === 0 ? undefined : trace.buffer };
+    return { id, request, deadlineMs, trace: trace.length === 0 ? undefined : trace.buffer };
   }
 
   #batch(): Request {
