@@ -6,6 +6,8 @@ import type { Cache } from "../../library/cache.ts";
 import type { Assignment } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
+import { ReadableReplica } from "./readable-replica.ts";
+import { ReplicaReader } from "./replica-reader.ts";
 
 let cluster: MemoryCluster;
 let cache: Cache;
@@ -137,4 +139,25 @@ test("entries that are read only at replicas survive eviction", async () => {
   }
   expect(own.nodes[1]!.stats().total_evicted).toBeGreaterThan(popular.length);
   expect((await reader.getMany(popular)).size).toBe(popular.length);
+});
+
+test("a former owner has no right to read if a revocation has overtaken the map of its handover", async () => {
+  const { handed } = ReplicaReader.prototype;
+  const grants = vi.spyOn(ReadableReplica.prototype, "refresh");
+  onTestFinished(() => void vi.restoreAllMocks());
+  const outcomes = new Set<string>();
+  vi.spyOn(ReplicaReader.prototype, "handed").mockImplementation(function (
+    this: ReplicaReader,
+    partition,
+    visible,
+  ) {
+    const isRevoked = partition % 2 === 0;
+    if (isRevoked) this.revoke([partition]);
+    grants.mockClear();
+    handed.call(this, partition, visible);
+    outcomes.add(`${isRevoked ? "revoked" : "kept"}: ${grants.mock.calls.length}`);
+  });
+  const grown = await start({ partitions: 64 });
+  await grown.close();
+  expect([...outcomes].sort()).toEqual(["kept: 1", "revoked: 0"]);
 });

@@ -39,6 +39,8 @@ export const leases = {
   revokeWithoutNotes: [
     { file: "node/leases/revocations.ts", code: "this.note(note, members, isWanted)", becomes: "undefined" },
   ],
+  /** A former owner has to ask its successor for the right to read. */
+  formerOwnerWaits: [{ file: "node/replica-reads/replica-reader.ts", within: "handed", becomes: "" }],
   /** A replica is asked although the caller has an unfinished earlier write of the key. */
   hedgeOvertakesWrite: [
     {

@@ -117,6 +117,7 @@ const bugs: Record<Bug, Found> = {
   unconfirmedSponsor: { profile: "lease races", seeds: 120, first: 3 },
   crashEndsLeases: { profile: "lease races", seeds: 120, first: 4 },
   revokeWithoutNotes: { profile: "lease races", seeds: 120, first: 5 },
+  formerOwnerWaits: { profile: "lease races", seeds: 120, first: 15 },
   hedgeOvertakesWrite: { profile: "lease races", seeds: 120, first: 7 },
   hedgeOvertakesMarker: { profile: "lease races", seeds: 120, first: 8 },
   hedgeAfterLaterWrite: { profile: "lease races", seeds: 120, first: 9 },

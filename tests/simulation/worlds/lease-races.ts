@@ -206,6 +206,23 @@ const races: Record<string, (race: Race) => Promise<void>> = {
     await race.sim.runUntil(() => writer.cache!.ring.nodeForPartition(0) !== owner.id, timeoutMs);
     await race.writeWhileReading();
   },
+  async "the owner hands over, and its successor is paused"(race) {
+    const { cluster, owner, writer } = race;
+    const assignment = () => owner.cache!.ring.map.assignments[0]!;
+    await race.settle(writer.library!.set("unread", "0"));
+    void owner.cache!.evacuate();
+    await race.sim.runUntil(() => assignment().owner !== owner.id, timeoutMs);
+    const successor = cluster.up.find(({ id }) => id === assignment().owner)!;
+    successor.process.pause();
+    for (const id of assignment().replicas)
+      if (id !== owner.id) race.cut(owner, cluster.up.find((node) => node.id === id)!);
+    let value: unknown;
+    void owner.library!.get("unread").then((found) => (value = found));
+    await race.wait(400);
+    race.expect(value, "0", "read");
+    successor.process.resume();
+    await race.writeWhileReading(owner.library!);
+  },
 };
 
 export const leaseRaceCount: number = Object.keys(races).length;
