@@ -1,5 +1,5 @@
 # From a clone: docker build -f deploy/Dockerfile -t ringcache .
-FROM node:22-bookworm-slim AS build
+FROM node:26-slim AS build
 WORKDIR /ringcache
 COPY package.json package-lock.json tsconfig.json rolldown.config.mjs ./
 COPY scripts scripts
@@ -7,7 +7,7 @@ COPY src src
 # Installs the build dependencies and builds.
 RUN node scripts/setup.mjs
 
-FROM node:22-bookworm-slim
+FROM node:26-slim
 LABEL org.opencontainers.image.title="ringcache" \
       org.opencontainers.image.description="A distributed cache for Node.js" \
       org.opencontainers.image.licenses="Apache-2.0"

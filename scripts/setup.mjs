@@ -30,7 +30,7 @@ const modules = join(root, "build");
 const dist = join(root, "dist");
 const stampFile = join(dist, ".stamp");
 const lockFile = join(root, ".artefacts", "setup.lock");
-const nodeMajorMin = 20;
+const nodeMajorMin = 26;
 const lockWaitMsMax = 10 * 60 * 1000;
 
 /**

@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: npm run build
       - name: Download the SBOM of the latest release, which users still run when main has a fix
         id: release

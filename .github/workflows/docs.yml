@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       # A broken link fails the build.
       - run: npm run docs -- --base "/${GITHUB_REPOSITORY#*/}/"
       - uses: actions/upload-pages-artifact@v4

@@ -30,7 +30,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
           cache: npm
       # Installs the programs that Ubuntu lacks, such as Valkey and the Kubernetes API server.
       - uses: mamba-org/setup-micromamba@v2

@@ -14,7 +14,7 @@ concurrency:
 
 jobs:
   all:
-    name: Quick tier, core and one slice, Node 20
+    name: Quick tier, core and one slice
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
@@ -25,7 +25,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
           cache: npm
       # Installs Valkey, which Ubuntu lacks in the required version.
       - uses: mamba-org/setup-micromamba@v2
@@ -34,24 +34,17 @@ jobs:
       # The network and disk fault tests need root, and CI doesn't allow them to be skipped.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
 
-  node:
-    name: Node ${{ matrix.node }}, ${{ matrix.os }}
-    runs-on: ${{ matrix.os }}
+  macos:
+    name: Portable tests on macOS
+    runs-on: macos-latest
     timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        os: [ubuntu-latest]
-        node: [22, 24, 26]
-        include:
-          - { os: macos-latest, node: 24 }
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           cache: npm
       - run: npm test
       - run: npm run setup:tools -- nats-server redis-server postgres pgbouncer prometheus promtool

@@ -1,12 +1,12 @@
 # Builds ringcache from this clone. Your own application lists it in its package.json instead.
-FROM node:22-bookworm-slim AS build
+FROM node:26-slim AS build
 WORKDIR /ringcache
 COPY package.json package-lock.json tsconfig.json rolldown.config.mjs ./
 COPY scripts scripts
 COPY src src
 RUN node scripts/setup.mjs
 
-FROM node:22-bookworm-slim
+FROM node:26-slim
 WORKDIR /app
 ENV NODE_ENV=production
 # For the application's own queries; ringcache bundles its client.

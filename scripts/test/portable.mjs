@@ -1,5 +1,5 @@
 // @ts-check
-/** The tests that are repeated on macOS and on other Node.js versions: unit tests, and real nodes with their stores. */
+/** The tests that are repeated on macOS: unit tests, and real nodes with their stores. */
 import { inTests, isInSuite } from "./map.mjs";
 import { filesOf, fullStages } from "./tiers.mjs";
 

@@ -77,7 +77,7 @@ function raw(port: number, ...parts: Buffer[]): Promise<Buffer> {
     const socket = connect(port, host, () => {
       for (const part of parts) socket.write(part);
     });
-    socket.on("data", (bytes) => got.push(bytes));
+    socket.on("data", (bytes: Buffer) => got.push(bytes));
     socket.on("error", () => {});
     socket.on("close", () => resolve(Buffer.concat(got)));
   });

@@ -107,7 +107,7 @@ test("recorded link traffic contains no plaintext, and replaying it opens no lin
   for (const text of ["a key", "value"]) expect(recorded.includes(text)).toBe(false);
   const replayed = connect(b.address.port, host);
   const answered: Buffer[] = [];
-  replayed.on("data", (bytes) => answered.push(bytes));
+  replayed.on("data", (bytes: Buffer) => answered.push(bytes));
   const ended = new Promise((resolve) => replayed.once("close", resolve));
   replayed.on("error", () => {});
   for (const bytes of tap.heard) replayed.write(bytes);

@@ -81,7 +81,7 @@ function readSlowly(port: number, request: Buffer, reply: Buffer, count: number)
   return new Promise((resolve, reject) => {
     const socket = connect(port, "127.0.0.1");
     let received = 0;
-    socket.on("data", (chunk) => {
+    socket.on("data", (chunk: Buffer) => {
       for (let at = 0; at < chunk.length; ) {
         const from = (received + at) % reply.length;
         const to = Math.min(from + chunk.length - at, reply.length);

@@ -58,7 +58,7 @@ function visit(bytes: Uint8Array | undefined, options: { end?: boolean } = {}): 
       if (bytes !== undefined) socket.write(bytes);
       if (options.end === true) socket.end();
     });
-    socket.on("data", (chunk) => chunks.push(chunk));
+    socket.on("data", (chunk: Buffer) => chunks.push(chunk));
     // A reset counts as a normal close here.
     socket.on("error", () => {});
     socket.on("close", () => resolve({ answer: Buffer.concat(chunks), tookMs: performance.now() - startMs }));

@@ -19,7 +19,7 @@ export class RawClient {
   /** `localAddress` is the connection's source address. */
   constructor(port: number, localAddress = "127.0.0.1") {
     this.socket = connect({ port, host: "127.0.0.1", localAddress, noDelay: true });
-    this.socket.on("data", (chunk) => {
+    this.socket.on("data", (chunk: Buffer) => {
       this.#chunks.push(chunk);
       this.#wake?.();
     });
