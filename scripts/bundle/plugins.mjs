@@ -25,7 +25,13 @@ export const onlyWhatIsUsed = {
 /** What is required here are modules of Node only. Asked for in this way they are found in a user's bundle too, where `import.meta.url` may mean nothing. */
 const requireAnywhere = {
   name: "require-anywhere",
-  renderChunk: (code) => code.replace("createRequire(import.meta.url)", "process.getBuiltinModule"),
+  renderChunk: (code) => code.replace(/\w*createRequire\(import\.meta\.url\)/g, "process.getBuiltinModule"),
+};
+
+/** The bundler derives a CommonJS package's `__dirname` from `import.meta`, which the command and a CommonJS bundle lack. */
+const withoutPathShims = {
+  name: "without-path-shims",
+  renderChunk: (code) => code.replace(/^\s*var __(dirname|filename) = import\.meta\.\1;\n/gm, ""),
 };
 
 /** The bundler declares classes with `var`. V8 optimizes `new` and `instanceof` better if the binding is constant. */
@@ -46,4 +52,4 @@ const onlyAscii = {
 };
 
 export const commonPlugins = [withoutExemplars, pgClientOnly, onlyAscii, recordPackages];
-export const startupPlugins = [onlyWhatIsUsed, constantClasses, requireAnywhere];
+export const startupPlugins = [onlyWhatIsUsed, constantClasses, requireAnywhere, withoutPathShims];

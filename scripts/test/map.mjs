@@ -122,7 +122,7 @@ export const suitesByPath = {
       ...queryCache,
       ...pages,
     ],
-    ...[...simulation, ...folderClusters, compatibility, ...inTests("adapters", "latest", "released")],
+    ...[...simulation, ...folderClusters, compatibility, ...inTests("adapters", "other-majors", "released")],
     ...inTests("cluster/membership", "clients", "deployments", "replaced-fleet"),
     ...inTests("releases", "pool", "library"),
   ],

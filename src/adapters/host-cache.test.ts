@@ -1,6 +1,6 @@
 /** Adapters on an application's cache: its defaults, its near cache and its outages. */
 import { createCache as createManager } from "cache-manager";
-import Keyv from "keyv";
+import Keyv from "keyv5";
 import { createStorage } from "unstorage";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { inOtherProcess } from "../../tests/adapters/session-site.ts";

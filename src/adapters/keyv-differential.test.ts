@@ -1,12 +1,12 @@
-/** The same calls against Keyv's in-memory store and ours. `tests/adapters` repeats this file with Keyv 6. */
-import fc from "fast-check";
-import Keyv5 from "keyv";
+/** The same calls against Keyv's in-memory store and ours. `tests/adapters` repeats this file with Keyv 5. */
+import * as fc from "fast-check";
+import Keyv5 from "keyv5";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { requireUpstream } from "../../tests/support/upstream.ts";
 import { createTestCache, type TestCache } from "../testing.ts";
 import { KeyvRingcache } from "./keyv.ts";
 
-const { Keyv }: typeof import("keyv") = requireUpstream("keyv");
+const { Keyv }: typeof import("keyv5") = requireUpstream("keyv");
 
 let cache: TestCache;
 beforeAll(async () => {
@@ -41,7 +41,7 @@ test.each([
   ["serialization off", { serialization: false, serialize: undefined, deserialize: undefined }],
 ])("Keyv with %s gets the same results from both stores in each namespace", async (_, options) => {
   const steps = fc.array(fc.tuple(fc.nat(2), call), { minLength: 30, maxLength: 40 });
-  const agree = fc.asyncProperty(steps, async (calls) => {
+  const agree = fc.property(steps, async (calls) => {
     await cache.clear();
     const pairs = ["users", "carts", "user"].map((namespace) => pairOf({ ...options, namespace }));
     for (const [index, [method, ...args]] of calls) {

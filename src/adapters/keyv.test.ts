@@ -2,7 +2,7 @@
 import { CacheModule, Cache as NestCache } from "@nestjs/cache-manager";
 import { NestFactory } from "@nestjs/core";
 import { createCache as createManager } from "cache-manager";
-import Keyv from "keyv";
+import Keyv from "keyv5";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { createTestCache, type TestCache } from "../testing.ts";
 import { KeyvRingcache } from "./keyv.ts";

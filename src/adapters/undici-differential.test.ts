@@ -1,4 +1,4 @@
-/** The same requests with undici's MemoryCacheStore and ours. `tests/adapters` repeats this file with undici 8. */
+/** The same requests with undici's MemoryCacheStore and ours. `tests/adapters` repeats this file with undici 7. */
 import { once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";

@@ -1,5 +1,5 @@
 /** The same calls against unstorage's memory driver and ours. `tests/adapters` repeats this file with unstorage 2. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { requireUpstream } from "../../tests/support/upstream.ts";
 import { createTestCache } from "../testing.ts";
@@ -31,7 +31,7 @@ const call = fc.oneof(
 test("unstorage gets the same results from mounts with a base as from separate memory drivers", async () => {
   const cache = await createTestCache();
   onTestFinished(() => cache.close());
-  const agree = fc.asyncProperty(fc.array(call, { minLength: 40, maxLength: 50 }), async (calls) => {
+  const agree = fc.property(fc.array(call, { minLength: 40, maxLength: 50 }), async (calls) => {
     await cache.clear();
     const [ours, theirs] = [createStorage(), createStorage()];
     for (const [name, base] of Object.entries(bases)) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { structuredSerializer } from "../library/encoding/serializers.ts";
 import { charsMax, structuredText } from "./page/structured/text.js";
@@ -61,8 +61,8 @@ test("a circular reference names its target, and a shared object is repeated", (
   );
 });
 
-test("every structured value can be printed, whole or truncated at any byte", () => {
-  fc.assert(
+test("every structured value can be printed, whole or truncated at any byte", async () => {
+  await fc.assert(
     fc.property(anything, fc.nat(), (value, cut) => {
       const { length } = structuredSerializer.encode(value);
       textOf(value);
@@ -73,13 +73,13 @@ test("every structured value can be printed, whole or truncated at any byte", ()
   expect(textOf({ text: "abcdef" }, 15)).toBe('{ text: "abc…');
 });
 
-test("arrays of JSON scalars are printed as JSON", () => {
+test("arrays of JSON scalars are printed as JSON", async () => {
   const scalar = fc.oneof(
     fc.integer(),
     fc.double({ noNaN: true, noDefaultInfinity: true }),
     fc.string({ unit: "binary" }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(scalar), (value) => void expect(JSON.parse(textOf([...value]))).toEqual(value)),
   );
 });
@@ -94,14 +94,14 @@ test("exponential sharing and deep nesting give bounded text", () => {
   }
 });
 
-test("a corrupt structured value is reported with a reason, whatever lengths it claims", () => {
+test("a corrupt structured value is reported with a reason, whatever lengths it claims", async () => {
   const problemOf = (hex: string): unknown => rendered(Buffer.from(`c1ff${hex}`, "hex"));
   for (const tag of ["41", "22", "42", "5a", "5c01"])
     expect(problemOf(`0f${tag}ffffffff0f`)).toEqual({ problem: "it ends too early" });
   expect(problemOf("0f5e05")).toEqual({ problem: "a reference has no target" });
   expect(problemOf("0f3030")).toEqual({ problem: "bytes follow its end" });
   expect(problemOf("63")).toEqual({ problem: "format version 99 is unknown" });
-  fc.assert(
+  await fc.assert(
     fc.property(anything, fc.nat(), fc.nat(255), (value, at, byte) => {
       const bytes = structuredSerializer.encode(value);
       bytes[2 + (at % (bytes.length - 2))] = byte;

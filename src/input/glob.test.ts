@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { globOf, patternSizeBytesMax } from "./glob.ts";
 
@@ -44,14 +44,14 @@ function expressionOf(pattern: string): RegExp {
   return new RegExp(`^${pattern.replaceAll("*", ".*").replaceAll("?", ".")}$`);
 }
 
-test("glob patterns of any length match the same keys as the equivalent regular expression", () => {
+test("glob patterns of any length match the same keys as the equivalent regular expression", async () => {
   const letters = fc.constantFrom("a", "b", "?");
   const part = fc.array(letters, { maxLength: 70 }).map((all) => all.join(""));
   const pattern = fc.array(part, { minLength: 1, maxLength: 4 }).map((parts) => parts.join("*"));
   // The empty pattern stands for all keys.
   const stated = pattern.filter((text) => text !== "");
   const key = fc.array(fc.constantFrom("a", "a", "b"), { maxLength: 150 }).map((all) => all.join(""));
-  fc.assert(
+  await fc.assert(
     fc.property(stated, key, fc.boolean(), (some, other, isMade) => {
       // A random key almost never matches a long pattern, so also derive keys from the pattern.
       const text = isMade ? some.replaceAll("*", other).replaceAll("?", "a") : other;

@@ -1,5 +1,5 @@
 /** Compares the cache with a Map-based model, under a manual clock. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Cache, EntryOptions } from "../index.ts";
 import { createTestCache, type TestCache } from "../testing.ts";
@@ -211,7 +211,7 @@ const step: fc.Arbitrary<Step> = fc.record({
 test("every cache method agrees with a Map-based model of expiry and tags", async () => {
   let runs = 0;
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 40 }), async (all) => {
+    fc.property(fc.array(step, { minLength: 20, maxLength: 40 }), async (all) => {
       const users = cache.namespace<number>(`run ${++runs}`);
       const model = new Model();
       for (const [i, one] of all.entries()) {

@@ -1,5 +1,5 @@
 /** Cache defaults, namespace defaults, call options and the factory's settings, combined and compared with a model. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { FactoryContext } from "../index.ts";
 import { createTestCache } from "../testing.ts";
@@ -27,7 +27,7 @@ test("a refreshed entry has the tags and lifetime that the model gives it", asyn
   const defaults = { ttl: 300, jitter: 20, idle: 0, stale: 30, tags: ["root"] };
   const root = await createTestCache<string>({ defaults });
   onTestFinished(() => root.close());
-  const property = fc.asyncProperty(scenario, async (given) => {
+  const property = fc.property(scenario, async (given) => {
     const { outer, inner, call, factory, previousTags, isUnmodified, forceFresh } = given;
     const cache = root.namespace("outer", { defaults: outer }).namespace("inner", { defaults: inner });
     await cache.set("k", "old", { ttl: 1, jitter: 0, stale: 10, tags: previousTags });

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   type Assignment,
@@ -29,16 +29,16 @@ const map = (epoch: number, members: Member[], assignments: Assignment[]): Parti
   ...{ epoch, members, assignments, writer: "" },
 });
 
-test("the incremental count of under-replicated partitions equals a full recount", () => {
+test("the incremental count of under-replicated partitions equals a full recount", async () => {
   const ids = ["a", "b", "c"];
   const someAssignment = fc
     .tuple(fc.constantFrom(...ids), fc.subarray(ids), fc.subarray(ids))
     .map(([owner, replicas, wanted]) => assignment(owner, replicas, 1, { wanted }));
   const change = fc.record({
-    assignments: fc.dictionary(fc.constantFrom("0", "1", "2", "3"), someAssignment),
+    assignments: fc.dictionary(fc.constantFrom<string>("0", "1", "2", "3"), someAssignment),
     dead: fc.option(fc.subarray(ids)),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change), (changes) => {
       let known = map(0, [], []);
       let few = 0;

@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { type HashSeed, hashOf, seedOf } from "./hash.ts";
 
@@ -72,8 +72,8 @@ test("the hash is HalfSipHash-1-3", () => {
 const int32 = fc.integer({ min: -(2 ** 31), max: 2 ** 31 - 1 });
 const seeds: fc.Arbitrary<HashSeed> = fc.record({ low: int32, high: int32 });
 
-test("the hash of any byte range matches the reference, under any seed", () => {
-  fc.assert(
+test("the hash of any byte range matches the reference, under any seed", async () => {
+  await fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 600 }),
       fc.nat(8),

@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { crc32 } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { hashOf } from "./hash.ts";
 import { readImage } from "./image.ts";
@@ -27,7 +27,7 @@ class Subject {
       const bytes = `${shown(key)} ${shown(value)}`;
       lines.push(`${bytes} ${expiresAtMs} ${version} ${flags}`);
     };
-    for (let cursor = 0; cursor < cursorEnd; ) cursor = this.store.scan(cursor, 100, 0, visit);
+    for (let cursor = 0; cursor < cursorEnd;) cursor = this.store.scan(cursor, 100, 0, visit);
     strictEqual(this.memory.usedBytes, this.store.allocatedBytes);
     ok(this.store.liveBytes <= this.store.allocatedBytes);
     return lines.sort();
@@ -36,7 +36,7 @@ class Subject {
   checkSizes(): void {
     // Count through images, because a scan skips negative entries.
     let count = 0;
-    for (let cursor = 0; cursor < cursorEnd; ) {
+    for (let cursor = 0; cursor < cursorEnd;) {
       const { image, next } = this.store.image(cursor, 65_536);
       readImage(image, () => count++);
       cursor = next;
@@ -83,8 +83,8 @@ function fill(store: PartitionStore, entries: readonly Entry[]): void {
   }
 }
 
-test("images transfer all entries and overwrite existing keys, whatever the segment sizes", () => {
-  fc.assert(
+test("images transfer all entries and overwrite existing keys, whatever the segment sizes", async () => {
+  await fc.assert(
     fc.property(
       fc.array(entry, { maxLength: 60, size: "max" }),
       fc.array(entry, { maxLength: 10 }),
@@ -98,7 +98,7 @@ test("images transfer all entries and overwrite existing keys, whatever the segm
         fill(to.store, before);
         fill(from.store, before);
         for (const { key } of entries.slice(0, 5)) to.store.set(Buffer.from(key), Buffer.from("old"), 9);
-        for (let cursor = 0; cursor < cursorEnd; ) {
+        for (let cursor = 0; cursor < cursorEnd;) {
           const { image, next } = from.store.image(cursor, sizeBytes);
           expect(next).toBeGreaterThan(cursor);
           expect(image.length % 4).toBe(0);
@@ -143,7 +143,7 @@ test("images and scans keep keys with equal hashes together, however small the p
   expect(same.length).toBeGreaterThan(0);
   const [from, to] = [new Subject(1_024), new Subject(1_024)];
   for (const key of same.flat()) from.store.set(key, key, 0);
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     const { image, next } = from.store.image(cursor, 1);
     ok(next > cursor);
     to.store.apply(image);
@@ -151,7 +151,7 @@ test("images and scans keep keys with equal hashes together, however small the p
   }
   expect(to.content()).toEqual(from.content());
   const seen: string[] = [];
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     const next = from.store.scan(cursor, 1, 0, (key) => seen.push(key.toString()));
     ok(next > cursor);
     cursor = next;
@@ -257,7 +257,7 @@ test("an image is rejected if an expiring record has an expiry of 0", () => {
   expect(isTaken(new Subject(65_536), record)).toBe(false);
 });
 
-test("a corrupt image is either rejected entirely or leaves the store consistent", () => {
+test("a corrupt image is either rejected entirely or leaves the store consistent", async () => {
   const damage = fc.array(fc.record({ at: fc.nat(), byte: fc.constantFrom(0, 1, 4, 8, 0x7f, 0x80, 0xff) }), {
     minLength: 1,
     maxLength: 6,
@@ -274,7 +274,7 @@ test("a corrupt image is either rejected entirely or leaves the store consistent
       return image;
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(garbage, segmentSizes, (image, segmentBytesMax) => {
       const [one, other] = [new Subject(segmentBytesMax), new Subject(segmentBytesMax)];
       fill(one.store, allKinds);

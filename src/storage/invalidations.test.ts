@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeExtension, noExtension } from "./extension.ts";
 import {
@@ -14,7 +14,7 @@ import { PartitionStore } from "./partition-store.ts";
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 const { deleteTag, expireTag, clear, forget } = Invalidation;
 
-test("an invalidation affects all matching earlier entries and no later ones", () => {
+test("an invalidation affects all matching earlier entries and no later ones", async () => {
   const step = fc.record({
     kind: fc.constantFrom(deleteTag, expireTag, clear),
     name: fc.constantFrom("a", "ab", "b"),
@@ -24,7 +24,7 @@ test("an invalidation affects all matching earlier entries and no later ones", (
     tags: fc.subarray(["a", "ab", "b"]),
     version: fc.nat(30),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 20 }), entry, (steps, { key, tags, version }) => {
       const all = new Invalidations();
       let wanted: Verdict = Verdict.alive;
@@ -66,7 +66,7 @@ test("invalidated entries are hidden from lookups, scans and counts", () => {
   store.set(bytes("plain"), bytes("v"), 0, 301);
   store.invalidations.apply(encodeInvalidation(deleteTag, bytes("red"), 200));
   const seen: string[] = [];
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     cursor = store.scan(cursor, 50, 0, (key) => seen.push(key.toString("latin1")));
   }
   const alive = (name: string): boolean => store.has(bytes(name), 0);

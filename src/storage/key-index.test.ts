@@ -1,6 +1,6 @@
 // Hot loops use Node's assertions, because `expect` takes a hundred times as long.
 import { strictEqual } from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { cursorEnd, KeyIndex } from "./key-index.ts";
 import { StoreMemory } from "./memory.ts";
@@ -116,8 +116,8 @@ function make(pair: Pair, { what, from, count }: Change): void {
 
 const spreads = fc.constantFrom<Spread>("everywhere", "few hashes", "one page", "mostly one page");
 
-test("the index maps keys to references under any hash distribution", () => {
-  fc.assert(
+test("the index maps keys to references under any hash distribution", async () => {
+  await fc.assert(
     fc.property(spreads, fc.array(change, { maxLength: 30, size: "max" }), (spread, changes) => {
       const pair = new Pair(spread);
       // With few hashes a page can't be split: see below.
@@ -131,12 +131,12 @@ test("the index maps keys to references under any hash distribution", () => {
   );
 });
 
-test("an index scan returns each unchanged key once, in hash order, despite concurrent changes", () => {
+test("an index scan returns each unchanged key once, in hash order, despite concurrent changes", async () => {
   const steps = fc.array(fc.record({ limit: fc.integer({ min: 1, max: 700 }), change }), {
     minLength: 1,
     maxLength: 12,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(spreads, fc.nat(3_000), steps, (spread, count, steps) => {
       const pair = new Pair(spread);
       for (let key = 0; key < (spread === "few hashes" ? count % 400 : count); key++) pair.put(key);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { blockBytes, StoreMemory, tableSlots } from "./memory.ts";
 
@@ -10,8 +10,8 @@ const action = fc.oneof(
   fc.record({ count: fc.integer({ min: 0, max: 100_000 }) }),
 );
 
-test("allocations have the right size, never overlap, and are counted exactly", () => {
-  fc.assert(
+test("allocations have the right size, never overlap, and are counted exactly", async () => {
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 120, size: "max" }), (actions) => {
       const memory = new StoreMemory(1_000_000);
       const blocks: { block: Buffer; filler: number }[] = [];

@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { CheckedStore, checkMemory } from "../../tests/storage/checked-store.ts";
 import type { EvictionPolicy } from "../config/config.ts";
@@ -186,8 +186,8 @@ const settings = fc.record({
   endsWith: fc.constantFrom("clear", "delete", "evict", "sweep"),
 });
 
-test("the store behaves like a map with expiry, and accounts for its memory exactly", () => {
-  fc.assert(
+test("the store behaves like a map with expiry, and accounts for its memory exactly", async () => {
+  await fc.assert(
     fc.property(
       settings,
       fc.commands(commands, { maxCommands: 100, size: "max" }),

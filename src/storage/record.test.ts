@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   expiresAtMsAt,
@@ -41,8 +41,8 @@ const header = fc.record({
   at: fc.nat(16).map((units) => units * 4),
 });
 
-test("every header field round-trips up to its bounds, and no byte outside the header changes", () => {
-  fc.assert(
+test("every header field round-trips up to its bounds, and no byte outside the header changes", async () => {
+  await fc.assert(
     fc.property(header, ({ keyLength, valueLength, version, expiresAtMs, flags, frequency, at }) => {
       const marks = marksOf(keyLength, valueLength, expiresAtMs, flags);
       const bytes = Buffer.alloc(256, 0xa5);
@@ -64,8 +64,8 @@ test("every header field round-trips up to its bounds, and no byte outside the h
   );
 });
 
-test("rewriting a record's version and expiry changes nothing else", () => {
-  fc.assert(
+test("rewriting a record's version and expiry changes nothing else", async () => {
+  await fc.assert(
     fc.property(
       header,
       upTo(versionMax),
@@ -118,8 +118,8 @@ test("a record expires at exactly its expiry millisecond", () => {
   expect(isExpiredAt(Buffer.alloc(16), 0, expiryMax)).toBe(false);
 });
 
-test("a large entry's record lists the segments that hold it", () => {
-  fc.assert(
+test("a large entry's record lists the segments that hold it", async () => {
+  await fc.assert(
     fc.property(header, fc.array(upTo(2 ** 18 - 1), { maxLength: 40 }), (fields, numbers) => {
       const { keyLength, valueLength, version, expiresAtMs, flags } = fields;
       const marks = marksOf(keyLength, valueLength, expiresAtMs, flags) | Mark.own;

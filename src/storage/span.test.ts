@@ -1,11 +1,11 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { copyBytes, equalBytes, Span } from "./span.ts";
 
 const span = new Span();
 
-test("copyBytes and equalBytes work at lengths on both sides of the threshold for using built-ins", () => {
-  fc.assert(
+test("copyBytes and equalBytes work at lengths on both sides of the threshold for using built-ins", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200, size: "max" }), fc.nat(8), fc.nat(), (key, at, which) => {
       const bytes = Buffer.alloc(at + key.length + 8, 0xa5);
       copyBytes(key, 0, key.length, bytes, at);

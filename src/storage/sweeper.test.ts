@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { PartitionStore } from "./partition-store.ts";
 import { sweepSlackMs } from "./sweeper.ts";
@@ -19,21 +19,21 @@ const neverCalled = (): never => {
   throw new Error("nothing is due");
 };
 
-test("an entry is swept within 250 ms plus one period of its expiry, and never early, despite other writes", () => {
+test("an entry is swept within 250 ms plus one period of its expiry, and never early, despite other writes", async () => {
   const write = fc.record({
     key: fc.nat(60),
     ttlMs: fc.oneof(fc.constantFrom(0, 1, 249, 250, 251), fc.nat(3_000)),
     how: fc.constantFrom("set", "set", "touch", "delete"),
     waitMs: fc.nat(120),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(write, { maxLength: 200, size: "max" }), (writes) => {
       const store = newStore();
       const expiresAtMs = new Map<string, number>();
       let nowMs = 1_000;
       let sweptMs = nowMs;
       const sweepUntil = (untilMs: number) => {
-        for (; sweptMs + periodMs <= untilMs; ) {
+        for (; sweptMs + periodMs <= untilMs;) {
           sweptMs += periodMs;
           store.sweep(sweptMs, 100_000, (name) => {
             const end = expiresAtMs.get(name.toString())!;

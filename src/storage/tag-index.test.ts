@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeExtension, noExtension } from "./extension.ts";
 import { cursorEnd } from "./key-index.ts";
@@ -27,7 +27,7 @@ const keysWith = (store: PartitionStore, tag: string) =>
     .sort();
 
 function copyOf(store: PartitionStore, copy = new PartitionStore({ seed })) {
-  for (let cursor = 0; cursor !== cursorEnd; ) {
+  for (let cursor = 0; cursor !== cursorEnd;) {
     const { image, next } = store.image(cursor, 1_024);
     copy.apply(image);
     cursor = next;
@@ -35,7 +35,7 @@ function copyOf(store: PartitionStore, copy = new PartitionStore({ seed })) {
   return copy;
 }
 
-test("the tag index finds exactly the tagged entries after any changes, and in a copy", () => {
+test("the tag index finds exactly the tagged entries after any changes, and in a copy", async () => {
   const step = fc.record({
     kind: fc.constantFrom("set", "set", "set", "delete", "touch", "evict", "sweep", "reapply"),
     key: fc.nat(15).map(String),
@@ -66,7 +66,7 @@ test("the tag index finds exactly the tagged entries after any changes, and in a
     store.clear();
     expect(memory.usedBytes).toBe(0);
   });
-  fc.assert(property, { seed: 1 });
+  await fc.assert(property, { seed: 1 });
 });
 
 test("the tag index never lists only some of a tag's entries", () => {

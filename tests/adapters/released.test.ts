@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { finished } from "node:stream/promises";
 import rateLimit from "@fastify/rate-limit";
 import fastify from "fastify";
-import Keyv from "keyv";
+import Keyv from "keyv5";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { KeyvRingcache } from "../../src/adapters/keyv.ts";
 import { type NextCaches, nextCaches } from "../../src/adapters/next.ts";

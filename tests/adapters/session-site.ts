@@ -16,7 +16,7 @@ import { Host } from "../../src/library/requests/host.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
 import { requireUpstream } from "../support/upstream.ts";
 
-export const libraries = ["express-session", "@fastify/session", "fastify-session-11.2"] as const;
+export const libraries = ["express-session", "fastify-session-11.1", "@fastify/session"] as const;
 /** Package names. `@fastify/session` 11.0 has a broken `reload`, and its `regenerate` keeps the old session. */
 export type Library = (typeof libraries)[number] | "fastify-session-11.0";
 

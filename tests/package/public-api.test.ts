@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { API, type Project, SymbolFlags } from "typescript/unstable/sync";
+import { API, type Project, SymbolFlags } from "typescript/sync";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { withoutInternals } from "../../scripts/bundle/public-api.mjs";
 import { CacheNode } from "../../src/node/node.ts";
@@ -83,7 +83,7 @@ beforeAll(() => {
   mkdirSync(folder, { recursive: true });
   for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
   api = new API({ cwd: folder });
-  project = api.updateSnapshot({ openProjects: [join(folder, "tsconfig.json")] }).getProjects()[0]!;
+  project = api.createSnapshot({ openProjects: [join(folder, "tsconfig.json")] }).getProjects()[0]!;
 });
 afterAll(() => api.close());
 

@@ -12,7 +12,6 @@ const { empty } = useServer();
 let tools: string;
 
 beforeAllWith(["postgres"], () => {
-  // They include the newer Node that MikroORM needs.
   tools = installDevelopmentTools("schema-tools");
 });
 

@@ -1,5 +1,5 @@
 /** Redis clients get the right replies whichever release receives the request, owns the key or replicates it. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Redis } from "ioredis";
 import { expect, onTestFinished, test } from "vitest";
 import { play, type SendMode } from "../redis/commands/play.ts";
@@ -56,7 +56,7 @@ async function playThrough(expected: number, node: NodeProcess, changes: Promise
       const sequence = mode === "steps" ? sequenceOfTwo : sequenceOfOne;
       // A failure during a restart may not reproduce, so report the first one without shrinking.
       await fc.assert(
-        fc.asyncProperty(sequence, (steps) => play(steps, sides, played % 4 < 2 ? 2 : 3, mode)),
+        fc.property(sequence, (steps) => play(steps, sides, played % 4 < 2 ? 2 : 3, mode)),
         { seed: testSeed - 1 + played, numRuns: 5, endOnFailure: true },
       );
     }

@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import {
   changedPaths,
@@ -60,13 +60,13 @@ test("every sliced file has a recorded cost that fits in a slice", () => {
   ).toEqual([]);
 });
 
-test("any number of files makes balanced slices within the budget, whatever their order", () => {
+test("any number of files makes balanced slices within the budget, whatever their order", async () => {
   const lists = fc.array(fc.integer({ min: 1, max: sliceSecondsMax }), {
     minLength: 1,
     maxLength: 60,
     size: "max",
   });
-  fc.assert(
+  await fc.assert(
     fc.property(lists, (seconds) => {
       const given = Object.fromEntries(seconds.entries());
       const files = Object.keys(given).sort();

@@ -1,5 +1,5 @@
 /** Tries every Redis command and HTTP route with each role, and checks that nothing forbidden is executed. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { Code } from "../../src/engine/keyspace/operation.ts";
 import { operationTable } from "../../src/engine/operations/table.ts";
@@ -56,7 +56,7 @@ describe("every Redis command", () => {
 
   test("leaves the data unchanged if the user has the read role", async () => {
     await fc.assert(
-      fc.asyncProperty(sequenceOfOne, async (steps) => {
+      fc.property(sequenceOfOne, async (steps) => {
         await play(
           "read",
           steps.map(({ args }) => args),
@@ -71,7 +71,7 @@ describe("every Redis command", () => {
 
   test("touches only keys that the user may access", async () => {
     await fc.assert(
-      fc.asyncProperty(sequenceOfOne, async (steps) => {
+      fc.property(sequenceOfOne, async (steps) => {
         await play(
           "limited",
           steps.map(({ args }) => args),

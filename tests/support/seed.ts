@@ -1,5 +1,5 @@
 /** Property tests and simulations generate the same inputs in every run. `TEST_SEED=700 npm test` tries others. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 export const testSeed = Number(process.env.TEST_SEED || 1);
 if (!Number.isSafeInteger(testSeed)) throw new Error("TEST_SEED must be an integer");

@@ -98,10 +98,10 @@ const columns: [Library, SiteOptions, column: number][] = [
   ["express-session", { rolling: true, resave: false }, 0],
   ["express-session", { rolling: false, resave: true }, 0],
   ["express-session", { rolling: true, resave: true }, 0],
+  ["fastify-session-11.1", { rolling: true }, 1],
+  ["fastify-session-11.1", { rolling: false }, 2],
   ["@fastify/session", { rolling: true }, 1],
   ["@fastify/session", { rolling: false }, 2],
-  ["fastify-session-11.2", { rolling: true }, 1],
-  ["fastify-session-11.2", { rolling: false }, 2],
 ];
 
 test.each(columns)("sessions end as documented, with %s and %j", async (library, options, column) => {

@@ -189,7 +189,7 @@ test("with @fastify/session 11.0, a slow request doesn't undo a logout, and the 
 });
 
 test("of concurrent regenerations by compareAndSet, exactly one succeeds", async () => {
-  const { store, cache } = await twoSites("fastify-session-11.2");
+  const { store, cache } = await twoSites("@fastify/session");
   await call(store, "set", "id", { user: "alice" });
   const outcomes = ["a", "b", "c"].map((generation) =>
     call(new RingcacheSessionStore(cache), "compareAndSet", "id", "id", {

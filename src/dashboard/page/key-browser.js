@@ -25,7 +25,8 @@ const states = [
 /** The node rejects a longer pattern, so longer text can only be a key. */
 const patternBytesMax = 1_024;
 
-/** @extends {Component<Props, { notice?: string, error?: string }>} */
+/** @typedef {{ notice?: string, error?: string }} State */
+/** @extends {Component<Props, State>} */
 export class KeyBrowser extends Component {
   /** The search whose results are shown. @type {Search} */ #last = { text: "", db: "0", state: "any" };
   /** @type {PagedList<KeySummary> | undefined} */ #keys;

@@ -69,7 +69,8 @@ export function KeyFacts({ entry, location }) {
   return html`<${Facts} facts=${all} />`;
 }
 
-/** @extends {Component<{ value: Excerpt }>} */
+/** @typedef {{ value: Excerpt }} StringProps */
+/** @extends {Component<StringProps>} */
 export class StringValue extends Component {
   /**
    * Avoids formatting the value again each time a sample redraws the page.

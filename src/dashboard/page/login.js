@@ -6,7 +6,8 @@ import { html } from "./html.js";
 
 /** @typedef {{ feed: import("./feed.js").Feed }} Props */
 
-/** @extends {Component<Props, { error?: string, isBusy?: boolean }>} */
+/** @typedef {{ error?: string, isBusy?: boolean }} State */
+/** @extends {Component<Props, State>} */
 export class LoginForm extends Component {
   /** @param {Event} event */
   #submit = async (event) => {

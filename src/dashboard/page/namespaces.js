@@ -37,9 +37,10 @@ const rates = [
 
 const columns = [...totals, ...rates];
 
+/** @typedef {{ feed: import("./feed.js").Feed, onChange: (usage: Usage) => void }} Props */
 /**
  * Renders nothing until an application has read from the cache. `onChange` shares each report with the query cache's panel.
- * @extends {Component<{ feed: import("./feed.js").Feed, onChange: (usage: Usage) => void }, Usage>}
+ * @extends {Component<Props, Usage>}
  */
 export class NamespaceTable extends Component {
   #timer = 0;

@@ -25,7 +25,9 @@ const columns = [
   ["Client", (entry) => entry.client ?? "–"],
 ];
 
-/** @extends {Component<{ feed: import("./feed.js").Feed }, { report?: Report, error?: string }>} */
+/** @typedef {{ feed: import("./feed.js").Feed }} Props */
+/** @typedef {{ report?: Report, error?: string }} State */
+/** @extends {Component<Props, State>} */
 export class SlowLogPanel extends Component {
   #timer = 0;
 

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import {
   byPosition,
@@ -212,13 +212,13 @@ test.each([
   ["many", { packedBytesMax: 200, fragmentBytes: 100 }],
 ])(
   "an atomic batch never writes and returns more than its estimated cost, with %s large collections",
-  (_, sizes) => {
+  async (_, sizes) => {
     const usual = { ...fragmentation };
     Object.assign(fragmentation, sizes);
     onTestFinished(() => {
       Object.assign(fragmentation, usual);
     });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(anyOperation),
         fc.array(anyOperation, { minLength: 1, maxLength: 30 }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { orphansIn } from "../../../tests/support/node/orphans.ts";
 import { freeInvalidated } from "../../node/backup/exported-partition.ts";
@@ -28,8 +28,8 @@ function partition(): { store: PartitionStore; run(one: Operation): Result } {
   return { store, run };
 }
 
-test("a key keeps its name and slot in every database", () => {
-  fc.assert(
+test("a key keeps its name and slot in every database", async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom("{", "}", "a", "é") }), (name) => {
       for (let database = 0; database < databaseCount; database++) {
         const stored = key(database, name);
@@ -43,7 +43,7 @@ test("a key keeps its name and slot in every database", () => {
   );
 });
 
-test("the counters of each database match its entries, also after a replica sync", () => {
+test("the counters of each database match its entries, also after a replica sync", async () => {
   const anyKey = fc
     .tuple(fc.nat(2), fc.constantFrom("", "a", "b"))
     .map(([database, name]) => key(database, name));
@@ -56,12 +56,12 @@ test("the counters of each database match its entries, also after a replica sync
     fc.tuple(anyKey, anyKey).map((keys) => operation(Code.move, keys)),
     anyKey.map((k) => ofKey(Code.delete, k)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(write, { maxLength: 60, size: "max" }), (writes) => {
       const { store, run } = partition();
       for (const one of writes) run(one);
       const replica = partition().store;
-      for (let cursor = 0; cursor < cursorEnd; ) {
+      for (let cursor = 0; cursor < cursorEnd;) {
         const { image, next } = store.image(cursor, 65_536);
         replica.apply(image);
         cursor = next;

@@ -1,5 +1,5 @@
 import { throws } from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { plain } from "../../../tests/support/node/ask.ts";
 import { byPosition, deltaByPosition } from "../../../tests/support/node/by-position.ts";
@@ -192,7 +192,7 @@ describe("key operations", () => {
     const pair = new Pair();
     pair.run(...Array.from({ length: 500 }, (_, i) => setOf(bytes(`key:${i}`), bytes("v"))));
     const seen: unknown[] = [];
-    for (let cursor = 0; cursor < cursorEnd; ) {
+    for (let cursor = 0; cursor < cursorEnd;) {
       const [next, keys] = pair.one(Code.scan, [], { numbers: [cursor, 10], values: [bytes("key:?")] }) as [
         number,
         string[],
@@ -207,7 +207,7 @@ describe("key operations", () => {
 
 const anyBytes = fc.uint8Array({ maxLength: 20 }).map((array) => Buffer.from(array));
 
-test("operations and results survive encoding, and truncated operations throw", () => {
+test("operations and results survive encoding, and truncated operations throw", async () => {
   const { result } = fc.letrec<{ result: Result }>((tie) => ({
     result: fc.oneof(
       { maxDepth: 3 },
@@ -242,7 +242,7 @@ test("operations and results survive encoding, and truncated operations throw", 
     keys: keys.map(({ buffer }) => buffer.toString("hex")),
     values: values.map(({ buffer }) => buffer.toString("hex")),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(given), result, (some, one) => {
       const operations = some.map((each) => byPosition(each.code, each.keys, each.given));
       const batch = encoded(operations);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { RingcacheError } from "../../base/errors.ts";
 import { entryOptionsOf, keyOfPath, keyOfPlainTail, keyOfQuery, newSetBody, setOfBody } from "./request.ts";
@@ -61,8 +61,8 @@ describe("keyOfQuery", () => {
     expect(codeOf(() => keyOfQuery(query))).toBe(code);
   });
 
-  it("decodes keys encoded by URLSearchParams and encodeURIComponent", () => {
-    fc.assert(
+  it("decodes keys encoded by URLSearchParams and encodeURIComponent", async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: "binary", minLength: 1 }), (key) => {
         expect(keyOfQuery(new URLSearchParams({ key }).toString()).toString("utf8")).toBe(key);
         expect(keyOfQuery(`key=${encodeURIComponent(key)}`).toString("utf8")).toBe(key);
@@ -78,8 +78,8 @@ describe("keyOfQuery", () => {
 });
 
 describe("keyOfPath", () => {
-  it("accepts any bytes, percent-encoded or literal", () => {
-    fc.assert(
+  it("accepts any bytes, percent-encoded or literal", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 1 }), (key) => {
         const path = [...key].map((byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");
         expect(keyOfPath(`/entries/${path}`, 9)).toEqual(Buffer.from(key));
@@ -121,8 +121,8 @@ describe("entryOptionsOf", () => {
 });
 
 describe("keyOfPlainTail", () => {
-  it("agrees with keyOfQuery whenever it returns a key", () => {
-    fc.assert(
+  it("agrees with keyOfQuery whenever it returns a key", async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: "binary-ascii" }), (text) => {
         const key = keyOfPlainTail(`/get?key=${text}`, 9);
         if (key !== undefined) expect(key).toEqual(keyOfQuery(`key=${text}`));

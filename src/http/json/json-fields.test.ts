@@ -1,5 +1,5 @@
 import { deepStrictEqual } from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { JsonFields, jsonDepthMax } from "./json-fields.ts";
 
@@ -80,8 +80,8 @@ const object = fc
 const cuts = fc.array(fc.nat(200), { maxLength: 8 });
 
 describe("the streaming JSON parser", () => {
-  it("finds the same fields as JSON.parse, wherever the input is split", () => {
-    fc.assert(
+  it("finds the same fields as JSON.parse, wherever the input is split", async () => {
+    await fc.assert(
       fc.property(object, cuts, (text, ends) => {
         deepStrictEqual(shown(read(Buffer.from(text), ends)), expected(text));
       }),
@@ -89,9 +89,9 @@ describe("the streaming JSON parser", () => {
     );
   });
 
-  it("rejects exactly the inputs that JSON.parse rejects, after one or two random edits", () => {
+  it("rejects exactly the inputs that JSON.parse rejects, after one or two random edits", async () => {
     const change = fc.tuple(fc.nat(120), fc.nat(2), fc.constantFrom(...'{}[],:"\\ 0123.eE+-utfn\n\0x', ""));
-    fc.assert(
+    await fc.assert(
       fc.property(object, fc.array(change, { minLength: 1, maxLength: 2 }), cuts, (text, changes, ends) => {
         let changed = text;
         for (const [at, removed, added] of changes) {

@@ -1,9 +1,9 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { entryPoints } from "../../../tests/support/entry-points.ts";
 import { copyableBytesOf, deepCopy } from "./copying.ts";
 
-test("a copy equals a structured clone", () => {
+test("a copy equals a structured clone", async () => {
   const values = fc.anything({
     withDate: true,
     withBigInt: true,
@@ -11,7 +11,7 @@ test("a copy equals a structured clone", () => {
     withSparseArray: true,
     withBoxedValues: true,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(values, (given) => {
       const value = structuredClone(given);
       fc.pre(copyableBytesOf(value) < Infinity);

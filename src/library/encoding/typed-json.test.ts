@@ -1,5 +1,5 @@
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeAll, describe, expect, test } from "vitest";
 import { entryPoints } from "../../../tests/support/entry-points.ts";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
@@ -30,15 +30,15 @@ const { tree } = fc.letrec((tie) => ({
   ),
 }));
 
-test("any tree of supported values comes back equal, and its text is JSON", () => {
+test("any tree of supported values comes back equal, and its text is JSON", async () => {
   const property = fc.property(tree, (value) => {
     expect(() => JSON.parse(stringifyTyped(value))).not.toThrow();
     expect(roundTrip(value)).toStrictEqual(value);
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
-test("plain values have the text of JSON.stringify, and any JSON is read as JSON.parse reads it", () => {
+test("plain values have the text of JSON.stringify, and any JSON is read as JSON.parse reads it", async () => {
   const property = fc.property(
     fc.jsonValue(),
     fc.constantFrom("", "\n", " \t", "\t".repeat(40)),
@@ -47,7 +47,7 @@ test("plain values have the text of JSON.stringify, and any JSON is read as JSON
       expect([stringifyTyped(value), parseTyped(text + tail)]).toEqual([text, JSON.parse(text)]);
     },
   );
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test("format 1 of the type list", () => {

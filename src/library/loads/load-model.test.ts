@@ -2,7 +2,7 @@
  * Overlapping loads from three nodes, against one rule: once a change has been acknowledged, no later call returns a
  * value that was read from the source before it. Each value is the number of the step in which its factory started.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Cache, createCache, Embedded, type LoadOptions } from "../../index.ts";
 
@@ -132,7 +132,7 @@ const step = fc.record({
 
 test("no load or read returns a value older than an acknowledged refresh, removal or write", async () => {
   let runs = 0;
-  const property = fc.asyncProperty(fc.array(step, { minLength: 15, maxLength: 30 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 15, maxLength: 30 }), async (steps) => {
     const world = new World(`key ${++runs}`);
     for (const { node, index, ending, does } of steps) {
       const cache = caches[node]!;

@@ -1,6 +1,6 @@
 /** The near cache changes only speed: every read has the same result without it, and a repeated read needs no request. */
 import { execFileSync } from "node:child_process";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { entryPoints } from "../../../tests/support/entry-points.ts";
 import { requestsDuring, untilSilent } from "../../../tests/support/library-requests.ts";
@@ -141,7 +141,7 @@ test("random calls have the same results, expiries and counts with and without t
   });
   // Compression is left out, because a background refresh would then end at a time that the test doesn't control.
   const format = fc.constantFrom(...formats.filter(({ compress }) => compress === undefined));
-  const property = fc.asyncProperty(
+  const property = fc.property(
     format,
     fc.array(step, { minLength: 30, maxLength: 40 }),
     async (given, steps) => {

@@ -1,5 +1,5 @@
 /** Several libraries share one real owner. The tests decide when time passes, and what becomes of each request. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { RingcacheError } from "../../base/errors.ts";
@@ -229,11 +229,11 @@ test.each(["without", "with"])(
       arrivals: fc.array(fc.nat(), { maxLength: 8 }),
     });
     const steps = fc.array(step, { minLength: 80, maxLength: 80 });
-    const property = fc.asyncProperty(steps, steps, async (...windows) => {
+    const property = fc.property(steps, steps, async (first, second) => {
       const processes = Array.from({ length: 4 }, () => new Process());
       const transit: (() => void)[] = [];
       for (const each of processes) each.carry = (arrive) => transit.push(arrive);
-      for (const window of windows) {
+      for (const window of [first, second]) {
         const verdicts: Promise<string>[] = [];
         const denial = () => (verdicts.length > options.limit ? "denied" : "denied early");
         const call = (one: Process) =>
@@ -378,7 +378,7 @@ describe("with early calls", () => {
   );
 
   test("a subject that calls one process gets the answers of the exact limit", async () => {
-    const property = fc.asyncProperty(bursts, async (steps) => {
+    const property = fc.property(bursts, async (steps) => {
       const one = new Process();
       for (const { pauseMs, calls } of steps) {
         skip(pauseMs);
@@ -393,7 +393,7 @@ describe("with early calls", () => {
   });
 
   test("with slow starts and floods in any processes, windows don't overlap, and both bounds hold in each", async () => {
-    const property = fc.asyncProperty(bursts, async (steps) => {
+    const property = fc.property(bursts, async (steps) => {
       const processes = fourProcesses();
       const made: { atMs: number; allowed: boolean }[] = [];
       const callsUntil = (endMs: number) => made.filter(({ atMs }) => atMs >= endMs - 60_000 && atMs < endMs);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { type Plain, plain } from "../../../tests/support/node/ask.ts";
 import { byPosition } from "../../../tests/support/node/by-position.ts";
@@ -104,8 +104,8 @@ const sendings = fc.record({
   isReserved: fc.boolean(),
 });
 
-test("requests and replies survive encoding and decoding, with the time left rounded up to a millisecond", () => {
-  fc.assert(
+test("requests and replies survive encoding and decoding, with the time left rounded up to a millisecond", async () => {
+  await fc.assert(
     fc.property(asked, sendings, ([request, result], sending) => {
       const frame = Buffer.from(encodeRequest(request, sending));
       const optionalBytes = 2 + (sending.trace?.length ?? 0) + 2 * Number(sending.isReserved);
@@ -189,8 +189,8 @@ test("a request form from a later release fails with METHOD_UNKNOWN instead of a
   expect(() => decodeRequest(frame)).toThrow(expect.objectContaining({ code: "METHOD_UNKNOWN" }));
 });
 
-test("a not-owner reply survives encoding and decoding", () => {
-  fc.assert(
+test("a not-owner reply survives encoding and decoding", async () => {
+  await fc.assert(
     fc.property(uint48, (epoch) => {
       const frame = encodeRefusal(AnswerCode.notOwner, epoch);
       expect([frame[0], epochOfRefusal(frame)]).toEqual([AnswerCode.notOwner, epoch]);

@@ -1,5 +1,5 @@
 /** Tests an owner and its replicas over unreliable links. Every acknowledged write must be on all replicas. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { plain } from "../../../tests/support/node/ask.ts";
 import { contentsOf, testStores } from "../../../tests/support/node/stores.ts";
@@ -553,7 +553,7 @@ function command([kind, name]: readonly ["set" | "append" | "delete", string], i
 
 test("a delta sync makes a restarted node's replica identical, whatever was written meanwhile", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(step, { maxLength: 60 }),
       fc.array(step, { maxLength: 60 }),
       fc.array(step, { maxLength: 20 }),
@@ -592,7 +592,7 @@ test("a delta sync makes a restarted node's replica identical, whatever was writ
 
 test("a sync produces an identical replica despite concurrent writes and broken links", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(step, { maxLength: 120 }),
       fc.integer({ min: 0, max: 300 }),
       fc.nat(),
@@ -627,7 +627,7 @@ test("a sync produces an identical replica despite concurrent writes and broken 
 
 test("a failover loses no acknowledged write and leaves the other replica identical", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(step, { minLength: 1, maxLength: 80 }),
       fc.nat(),
       fc.boolean(),

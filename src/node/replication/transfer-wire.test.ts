@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { applyRecords, decodeMessage, encodeMessage, RecordBatch } from "./transfer-wire.ts";
 
@@ -32,8 +32,8 @@ function read(messages: readonly Buffer[]): unknown[] {
   return seen;
 }
 
-test("sync records are decoded in order, however they are split into messages", () => {
-  fc.assert(
+test("sync records are decoded in order, however they are split into messages", async () => {
+  await fc.assert(
     fc.property(fc.array(record), bytes, (records, dedupRecords) => {
       const batch = new RecordBatch();
       const messages: Buffer[] = [];
@@ -70,7 +70,7 @@ test("decoding a truncated sync record throws", () => {
   expect(() => read([Buffer.alloc(whole.length)])).toThrow(RangeError);
 });
 
-test("a sync message survives encoding and decoding", () => {
+test("a sync message survives encoding and decoding", async () => {
   const message = fc.record({
     step: fc.nat(255),
     partition: fc.nat(16_383),
@@ -78,7 +78,7 @@ test("a sync message survives encoding and decoding", () => {
     session: fc.nat(2 ** 32 - 1),
     body: bytes,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(message, (written) => {
       const read = decodeMessage(encodeMessage(written));
       expect({ ...read, body: read.body.toString("hex") }).toEqual({

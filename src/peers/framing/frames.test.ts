@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import {
   encodeAnnouncement,
@@ -47,8 +47,8 @@ function prefix(length: number): Buffer {
 }
 
 describe("FrameDecoder", () => {
-  it("decodes what was written, however it is split", () => {
-    fc.assert(
+  it("decodes what was written, however it is split", async () => {
+    await fc.assert(
       fc.property(frames, fc.array(fc.integer({ min: 1, max: 70_000 }), { minLength: 1 }), (sent, cuts) => {
         const bytes = Buffer.concat(sent.map((f) => encodeFrame(f.type, f.kind, f.callId, f.payload)));
         const got: Frame[] = [];

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { withoutComments } from "./comments.ts";
 import { loadParser } from "./parser.ts";
@@ -9,7 +9,7 @@ const treeOf = (sql: string) =>
     /location|^stmt_len|_start$|_end$/.test(name) ? undefined : value,
   );
 
-test("removing comments changes neither the syntax tree nor whether there is one", () => {
+test("removing comments changes neither the syntax tree nor whether there is one", async () => {
   const fragments = fc.constantFrom(
     ...["'a'", "E'\\''", "e'a'", "'\\'", "'", "''", '"', '"a"', "$$", "$t$", "$1", "a", "e", "1", "U&", "\\"],
     ...[
@@ -37,6 +37,6 @@ test("removing comments changes neither the syntax tree nor whether there is one
     if (stripped !== sql && tree !== undefined) shortened++;
     return treeOf(stripped) === tree;
   });
-  fc.assert(property, { numRuns: 10_000 });
+  await fc.assert(property, { numRuns: 10_000 });
   expect(shortened).toBeGreaterThan(500);
 });

@@ -26,10 +26,7 @@ export type CFunction = (...args: number[]) => number;
 
 type Stack = "gettop" | "settop" | "checkstack" | "pushvalue" | "insert" | "replace" | "type" | "typename";
 type Read =
-  | "isnumber"
-  | "isstring"
-  | "objlen"
-  | `to${"boolean" | "number" | "lstring" | "pointer" | "cfunction"}`;
+  "isnumber" | "isstring" | "objlen" | `to${"boolean" | "number" | "lstring" | "pointer" | "cfunction"}`;
 type Push = `push${"nil" | "boolean" | "number" | "lstring" | "cclosure" | "lightuserdata"}`;
 type Tables = "createtable" | "next" | `raw${"get" | "set"}${"" | "i"}` | `${"get" | "set"}metatable`;
 type Control = "call" | "error" | "concat" | "newthread" | "resume" | "yield";

@@ -1,16 +1,16 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { globOf } from "../../input/glob.ts";
 import { PatternMatcher } from "./pattern-matcher.ts";
 
-test("a channel pattern matches the same names as a key pattern", () => {
+test("a channel pattern matches the same names as a key pattern", async () => {
   const patterns = fc.string({ unit: fc.constantFrom(..."aabc**?[]^-\\ÿ"), minLength: 1, maxLength: 8 });
   const names = fc.string({ unit: fc.constantFrom(..."aaabbc*]-\\ÿ"), maxLength: 4 });
   const agrees = (pattern: string, name: string): boolean => {
     const channel = Buffer.from(name, "latin1");
     return new PatternMatcher().matches(pattern, channel) === globOf(Buffer.from(pattern, "latin1"))(channel);
   };
-  fc.assert(fc.property(patterns, names, agrees), { numRuns: 10_000 });
+  await fc.assert(fc.property(patterns, names, agrees), { numRuns: 10_000 });
 });
 
 test.for(["room:N:*", "*:N:*", "[rs]oom:N:?", `room:N:${"long".repeat(30)}*`])(

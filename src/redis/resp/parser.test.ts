@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { defaultRedisLimits, type RedisLimits } from "./limits.ts";
 import { argumentsAt, Parsed, RequestParser } from "./parser.ts";
@@ -180,11 +180,11 @@ test("an incomplete request yields no result", () => {
   for (let size = 0; size < text.length; size++) expect(parse([bytesOf(text.slice(0, size))])).toEqual([]);
 });
 
-test("random requests are parsed correctly however they are split into chunks", () => {
+test("random requests are parsed correctly however they are split into chunks", async () => {
   const latin1 = fc.uint8Array({ maxLength: 90 }).map((bytes) => Buffer.from(bytes).toString("latin1"));
   const args = fc.array(latin1, { minLength: 1, maxLength: 8 });
   const cuts = fc.array(fc.integer({ min: 1, max: 200 }), { minLength: 1, maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(args, { maxLength: 12 }), cuts, (requests, sizes) => {
       const bytes = bytesOf(requests.map(encode).join(""));
       const chunks: Buffer[] = [];

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { encode, RespConnection } from "../../../tests/support/redis/resp.ts";
@@ -33,7 +33,7 @@ test("every decoder replies as its planner does, for local and routed keys", asy
     return replies;
   };
   const requestLists = fc.array(request, { minLength: 60, maxLength: 60 });
-  const agree = fc.asyncProperty(requestLists, async (requests) => {
+  const agree = fc.property(requestLists, async (requests) => {
     const commands = requests.map((parts) => parts.flat());
     await client.command("SELECT", "0");
     const decoded = await repliesTo(commands.map(encode));

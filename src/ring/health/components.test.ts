@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { mainComponent, type Reachability, separations } from "./components.ts";
 
@@ -83,7 +83,7 @@ const anyMembers = fc
 
 function reachableFrom(start: string, given: readonly Reachability[]): Set<string> {
   const reached = new Set([start]);
-  for (let grew = true; grew; ) {
+  for (let grew = true; grew;) {
     grew = false;
     for (const a of given) {
       for (const b of given) {
@@ -98,8 +98,8 @@ function reachableFrom(start: string, given: readonly Reachability[]): Set<strin
 }
 
 describe("for any members and cuts", () => {
-  test("the main component is connected, complete and the first of the largest", () => {
-    fc.assert(
+  test("the main component is connected, complete and the first of the largest", async () => {
+    await fc.assert(
       fc.property(anyMembers, (given) => {
         const component = mainComponent(given);
         const all = given.map(({ id }) => reachableFrom(id, given));
@@ -110,8 +110,8 @@ describe("for any members and cuts", () => {
     );
   });
 
-  test("it doesn't matter which side reports a cut", () => {
-    fc.assert(
+  test("it doesn't matter which side reports a cut", async () => {
+    await fc.assert(
       fc.property(anyMembers, (given) => {
         const reported = given.map(({ id, unreachable }) => ({
           id,
@@ -125,8 +125,8 @@ describe("for any members and cuts", () => {
     );
   });
 
-  test("one more cut between two that stay connected without it changes nothing", () => {
-    fc.assert(
+  test("one more cut between two that stay connected without it changes nothing", async () => {
+    await fc.assert(
       fc.property(anyMembers, fc.nat(), fc.nat(), (given, i, j) => {
         const a = given[i % given.length]!;
         const b = given[j % given.length]!;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { decodeMap, encodeMap } from "../partition-map/map-wire.ts";
 import { type Assignment, emptyMap, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
@@ -134,7 +134,7 @@ describe("a change is ignored", () => {
   });
 });
 
-test("any changes keep assignments well-formed, keep the old owner as a replica, and can't repeat a handover", () => {
+test("any changes keep assignments well-formed, keep the old owner as a replica, and can't repeat a handover", async () => {
   const ids = ["a", "b", "c", "d"];
   const assignmentOf = fc.record({
     owner: fc.constantFrom(...ids),
@@ -154,7 +154,7 @@ test("any changes keep assignments well-formed, keep the old owner as a replica,
       fc.constantFrom("", "", "", "gone", "silent").map((dead) => member(id, dead as Member["dead"])),
     ),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.tuple(assignmentOf, assignmentOf),
       fc.array(changeOf, { maxLength: 8 }),

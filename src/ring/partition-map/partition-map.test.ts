@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { reconfigure } from "../ownership/reconfigure.ts";
 import { plan } from "../placement/plan.ts";
@@ -50,19 +50,19 @@ const map: fc.Arbitrary<PartitionMap> = fc
     });
   });
 
-test("a map survives encoding and decoding unchanged", () => {
-  fc.assert(
+test("a map survives encoding and decoding unchanged", async () => {
+  await fc.assert(
     fc.property(map, (written) => {
       expect(decodeMap(encodeMap(written))).toEqual(written);
     }),
   );
 });
 
-test("a delta from any base decodes to the same map as the full encoding", () => {
-  const pair = fc.tuple(map, map, fc.infiniteStream(fc.boolean()));
-  fc.assert(
+test("a delta from any base decodes to the same map as the full encoding", async () => {
+  const pair = fc.tuple(map, map, fc.iterator(fc.boolean(), { minLength: Number.POSITIVE_INFINITY }));
+  await fc.assert(
     fc.property(pair, ([base, other, chances]) => {
-      const isKept = (): boolean => chances.next().value;
+      const isKept = (): boolean => chances.next().value!;
       const members = [...base.members, ...other.members].filter(
         ({ id }, index, all) => isKept() && all.findLastIndex((one) => one.id === id) === index,
       );

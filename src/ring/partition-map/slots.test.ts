@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { crc16, partitionOf, slotCount, slotOf, slotRange } from "./slots.ts";
 
@@ -43,8 +43,8 @@ describe("slotOf", () => {
     expect(slotOf(bytes(key))).toBe(crc16(bytes(key)) % slotCount);
   });
 
-  test("the lookup-table CRC matches the bitwise definition", () => {
-    fc.assert(
+  test("the lookup-table CRC matches the bitwise definition", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (input) => {
         expect(crc16(input)).toBe(crc16Slow(input));
         expect(slotOf(input)).toBeLessThan(slotCount);

@@ -1,5 +1,5 @@
 /** Planning for nodes that keep their partitions on disks. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { settle } from "../../../tests/support/ring/planned-maps.ts";
 import { thisRelease } from "../../config/release.ts";
@@ -182,7 +182,7 @@ describe("during a stopped node's restart grace period", () => {
   });
 });
 
-test("nodes that stop and return in any order are assigned the partitions on their disks, and own equal shares", () => {
+test("nodes that stop and return in any order are assigned the partitions on their disks, and own equal shares", async () => {
   const steps = (ids: string[]) =>
     fc.record({
       order: fc.shuffledSubarray(ids, { minLength: ids.length }),
@@ -193,7 +193,7 @@ test("nodes that stop and return in any order are assigned the partitions on the
     const ids = [..."abcdefgh"].slice(0, count);
     return fc.tuple(fc.subarray(ids, { minLength: 1 }), steps(ids), steps(ids));
   });
-  fc.assert(
+  await fc.assert(
     fc.property(
       restarts,
       fc.boolean(),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { sameContent } from "../../../tests/support/ring/partition-maps.ts";
 import { type Change, reconfigure } from "../ownership/reconfigure.ts";
@@ -325,8 +325,8 @@ function checkStep(before: PartitionMap, of: readonly Member[], replicaCount: nu
 }
 
 describe("over any history", () => {
-  test.each([false, true])("the planner keeps its invariants and converges; zones: %s", (zones) => {
-    fc.assert(
+  test.each([false, true])("the planner keeps its invariants and converges; zones: %s", async (zones) => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 40 }),
         fc.integer({ min: 0, max: 3 }),
@@ -379,8 +379,8 @@ describe("over any history", () => {
     expect(map.members.every((m) => m.dead === "")).toBe(true);
   }
 
-  test("a single join or leave in a stable ring moves only that member's share", () => {
-    fc.assert(
+  test("a single join or leave in a stable ring moves only that member's share", async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 200 }),
         fc.integer({ min: 1, max: 19 }),
@@ -402,8 +402,8 @@ describe("over any history", () => {
     );
   });
 
-  test("a join or a death in a stable ring causes few replica syncs", () => {
-    fc.assert(
+  test("a join or a death in a stable ring causes few replica syncs", async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 300 }),
         fc.integer({ min: 3, max: 19 }),

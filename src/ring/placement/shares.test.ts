@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { copiesByMember, memberWith, settle } from "../../../tests/support/ring/planned-maps.ts";
 import { emptyMap, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
@@ -52,7 +52,7 @@ test.each([
   ["three machines", 3, "host"],
   ["two zones", 2, "zone"],
   ["three zones", 3, "zone"],
-] as const)("on %s, a member that joins never reduces the capacity", (_, domains, kind) => {
+] as const)("on %s, a member that joins never reduces the capacity", async (_, domains, kind) => {
   const property = fc.property(
     fc.integer({ min: 0, max: 2 }),
     fc.array(limit, { minLength: 9, maxLength: 9 }),
@@ -79,10 +79,10 @@ test.each([
       }
     },
   );
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });
 
-test("equal limits, or a member that announces none, give the placement of a ring without limits", () => {
+test("equal limits, or a member that announces none, give the placement of a ring without limits", async () => {
   const property = fc.property(
     fc.integer({ min: 0, max: 2 }),
     fc.array(fc.tuple(limit, fc.constantFrom("", "x", "y")), { minLength: 1, maxLength: 7 }),
@@ -96,10 +96,10 @@ test("equal limits, or a member that announces none, give the placement of a rin
       expect(assignmentsWith((mb, i) => (i === 0 ? undefined : mb))).toEqual(plain);
     },
   );
-  fc.assert(property, { numRuns: 40 });
+  await fc.assert(property, { numRuns: 40 });
 });
 
-test("a plan for unequal limits is final, whichever member has left", () => {
+test("a plan for unequal limits is final, whichever member has left", async () => {
   const property = fc.property(
     fc.integer({ min: 0, max: 2 }),
     fc.array(fc.tuple(limit, fc.constantFrom("", "x", "y")), { minLength: 2, maxLength: 7 }),
@@ -111,7 +111,7 @@ test("a plan for unequal limits is final, whichever member has left", () => {
       expect(plan(planned, after, { replicaCount })).toBeUndefined();
     },
   );
-  fc.assert(property, { numRuns: 60 });
+  await fc.assert(property, { numRuns: 60 });
 });
 
 test.each([0, -1, 1.5, "1gb", null])("the invalid limit %j counts as none", (memory) => {

@@ -101,8 +101,8 @@ test("the query recipe shares loaded values, serves stale ones and invalidates e
 
 test.each([
   ["express-session", recipe("Express")],
-  ["@fastify/session 11.1", recipe("Fastify")],
-  ["@fastify/session 11.2", recipe("Fastify").replace("@fastify/session", "fastify-session-11.2")],
+  ["@fastify/session 11.2", recipe("Fastify")],
+  ["@fastify/session 11.1", recipe("Fastify").replace("@fastify/session", "fastify-session-11.1")],
 ])(
   "the recipe for %s stores only logins, shares them over plain HTTP, and keeps a logout",
   async (_, text) => {
@@ -242,7 +242,7 @@ test("the test recipe expires its entry without waiting", async () => {
 });
 
 test("the cache-manager recipe shares values and removals", async () => {
-  const [one, other] = await twoProcesses(recipe("cache-manager"));
+  const [one, other] = await twoProcesses(recipe("cache-manager").replace('"keyv"', '"keyv5"'));
   expect(await one.output()).toMatch(/12\n$/);
   await expectTtl(one, 'manager.wrap("tax", () => 1)', "keyv:shop:tax", 60_000);
   expect(await other.evaluate('manager.wrap("tax", () => 2)')).toBe(1);

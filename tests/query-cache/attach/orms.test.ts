@@ -1,11 +1,10 @@
 /** Unchanged programs, each run with and without `attach`. */
-import { execFile, execFileSync } from "node:child_process";
-import { cpSync, existsSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { execFile } from "node:child_process";
+import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { expect, test } from "vitest";
-import { downloadEnv } from "../../support/download-env.ts";
 import { installDevelopmentTools, projectWith } from "../../support/processes/development-project.ts";
 import { beforeAllWith } from "../../support/requirements.ts";
 import { useServer } from "../shop.ts";
@@ -14,14 +13,10 @@ const { empty } = useServer();
 const attach = "--import=./attach.mjs";
 const instrument = "--import=./instrument.mjs";
 let tools: string;
-/** Several of the packages need a newer Node. */
-let node: string;
 
 beforeAllWith(["postgres"], () => {
   // Prisma's install script downloads its migration engine from outside the registry.
   tools = installDevelopmentTools("orms", ["--ignore-scripts"]);
-  node = join(tools, "node/bin/node");
-  if (!existsSync(node)) execFileSync("npm", ["rebuild", "node"], { cwd: dirname(tools), env: downloadEnv });
 });
 
 async function project(pg = "pg") {
@@ -35,7 +30,7 @@ async function project(pg = "pg") {
   const prisma = { CHECKPOINT_DISABLE: "1", PRISMA_SCHEMA_ENGINE_BINARY: "/usr/bin/true" };
   const env = { ...process.env, ...prisma, DATABASE_URL: urlFor() };
   const run = async (...args: string[]) =>
-    (await promisify(execFile)(node, args, { cwd, env, timeout: 50_000 })).stdout;
+    (await promisify(execFile)(process.execPath, args, { cwd, env, timeout: 50_000 })).stdout;
   return { cwd, run };
 }
 

@@ -108,7 +108,7 @@ test("processes share one check of the catalog, need none while nothing commits,
     }
     return checks!.length;
   };
-  await expect.poll(countChecks, { timeout: 60_000 }).toBe(0);
+  await expect.poll(() => countChecks(), { timeout: 60_000 }).toBe(0);
   await expect
     .poll(() => countChecks("UPDATE categories SET name = name"), { timeout: 60_000 })
     .toBeLessThan(6);

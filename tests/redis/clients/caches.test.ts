@@ -2,17 +2,20 @@
  * Tests popular Redis-backed cache and storage packages, unmodified and with their defaults, each through two
  * nodes at once.
  */
-import KeyvRedis, { createKeyv, Keyv } from "@keyv/redis";
+import { createRequire } from "node:module";
+import KeyvRedis from "@keyv/redis";
 import { createCache as createDedupe } from "async-cache-dedupe";
 import { BentoCache, bentostore } from "bentocache";
 import { memoryDriver } from "bentocache/drivers/memory";
 import { redisBusDriver, redisDriver } from "bentocache/drivers/redis";
 import { createCache } from "cache-manager";
 import { Redis } from "ioredis";
+import Keyv from "keyv";
 import { createStorage } from "unstorage";
 import unstorageRedis from "unstorage/drivers/redis";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from "vitest";
 import { type RedisSubject, startRedisSubject } from "../../support/redis/subject.ts";
+import { installProject } from "../../support/upstream.ts";
 
 let subject: RedisSubject;
 const ends: (() => Promise<unknown> | unknown)[] = [];
@@ -78,7 +81,7 @@ describe("@keyv/redis", () => {
     for (let i = 0; i < 30; i++) await first.set(`k${i}`, i);
     await other.set("k1", "mine");
     const seen: string[] = [];
-    for await (const [key] of second.iterator!(undefined) as AsyncIterable<[string, unknown]>) seen.push(key);
+    for await (const [key] of second.iterator()) seen.push(key);
     expect(seen.sort()).toEqual(Array.from({ length: 30 }, (_, i) => `k${i}`).sort());
     await second.clear();
     expect(await first.get("k1")).toBeUndefined();
@@ -86,7 +89,9 @@ describe("@keyv/redis", () => {
   });
 });
 
-test("cache-manager shares entries between nodes", async () => {
+test("cache-manager shares entries between nodes, over Keyv 5 and node-redis 5", async () => {
+  const project = installProject("tests/adapters/other-majors", "keyv-redis");
+  const { createKeyv } = createRequire(`${project}/`)("@keyv/redis");
   const [first, second] = [0, 1].map((endpoint) => {
     const cache = createCache({ stores: [createKeyv(url(endpoint as 0 | 1))], ttl: 100_000 });
     ends.push(() => cache.disconnect());

@@ -2,7 +2,7 @@
  * Runs the differential test's random commands while nodes join and leave. Clients of a node that stays must
  * not notice.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Redis } from "ioredis";
 import { createCluster, DisconnectsClientError, SocketClosedUnexpectedlyError } from "redis";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -146,7 +146,7 @@ test("replies match Redis while nodes join and leave", { timeout: 240_000 }, asy
       // shrinking.
       const sequence = mode === "steps" ? sequenceOfTwo : sequenceOfOne;
       await fc.assert(
-        fc.asyncProperty(sequence, (steps) => play(steps, sides, protocol, mode)),
+        fc.property(sequence, (steps) => play(steps, sides, protocol, mode)),
         { numRuns: 5, endOnFailure: true },
       );
     }

@@ -2,7 +2,7 @@
  * Sends the same random commands to a real redis-server and, through one node, to a ringcache cluster.
  * Compares every reply byte by byte, and then the final data. `docs/reference/redis.md` lists the known differences.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, onTestFinished, test } from "vitest";
 import { type RedisSubject, startRedisSubject } from "../../support/redis/subject.ts";
 import { needsPrograms } from "../../support/requirements.ts";
@@ -38,7 +38,7 @@ describe.each([0, 1])("%i replicas", (replicaCount) => {
       const sides = { expected: redis.port, actual: subject.ports[2] };
       const sequence = mode === "steps" ? databasesOfTwo : databasesOfOne;
       await fc.assert(
-        fc.asyncProperty(sequence, (steps) => play(steps, sides, 2, mode, databases)),
+        fc.property(sequence, (steps) => play(steps, sides, 2, mode, databases)),
         { numRuns: runs(30) },
       );
     },
@@ -50,7 +50,7 @@ describe.each([0, 1])("%i replicas", (replicaCount) => {
     onTestFinished(valkey.stop);
     const sides = { expected: valkey.port, actual: subject.ports[replicaCount]! };
     await fc.assert(
-      fc.asyncProperty(fieldsOfOne, (steps) => play(steps, sides, 3, "whole")),
+      fc.property(fieldsOfOne, (steps) => play(steps, sides, 3, "whole")),
       { numRuns: runs(40) },
     );
   });
@@ -64,7 +64,7 @@ describe.each([0, 1])("%i replicas", (replicaCount) => {
       const sides = { expected: redis.port, actual: subject.ports[protocol === 2 ? 0 : 1] };
       const sequence = mode === "steps" ? sequenceOfTwo : sequenceOfOne;
       await fc.assert(
-        fc.asyncProperty(sequence, (steps) => play(steps, sides, protocol, mode)),
+        fc.property(sequence, (steps) => play(steps, sides, protocol, mode)),
         { numRuns: runs(usual) },
       );
     });

@@ -1,5 +1,5 @@
 /** fast-check generators for random Redis commands: mostly valid, occasionally malformed. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Argument } from "../../support/redis/resp.ts";
 
 /** One step of a sequence. */

@@ -2,7 +2,7 @@
  * Sends the same bytes to a real redis-server and to ringcache, both in one write and one byte at a time.
  * Everything received until the connection closes must be identical.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { encode, RespConnection } from "../../support/redis/resp.ts";
 import { type RedisSubject, startRedisSubject } from "../../support/redis/subject.ts";
@@ -77,8 +77,8 @@ describe("inline commands are parsed as in Redis", () => {
     const word = fc
       .tuple(fc.string({ unit, maxLength: 5 }), fc.constantFrom("", '"', "'"))
       .map(([text, quote]) => quote + text + quote);
-    const property = fc.asyncProperty(word, fc.constantFrom("", " "), word, async (...parts) => {
-      const bytes = Buffer.from(`RPUSH l ${parts.join("")}\r\nLPOP l 99\r\nQUIT\r\n`, "latin1");
+    const property = fc.property(word, fc.constantFrom("", " "), word, async (first, gap, second) => {
+      const bytes = Buffer.from(`RPUSH l ${first}${gap}${second}\r\nLPOP l 99\r\nQUIT\r\n`, "latin1");
       expect(await received(subject.ports[1], bytes, false)).toBe(await received(redis.port, bytes, false));
     });
     await fc.assert(property, { numRuns: Number(process.env.REDIS_RUNS || 300) });

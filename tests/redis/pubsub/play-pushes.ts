@@ -1,5 +1,5 @@
 /** Sends the same commands to Valkey and, through several nodes, to ringcache, and compares what the servers push. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { Argument, Node } from "../../support/redis/resp.ts";
 import { dataSequences, keys } from "../commands/random-commands.ts";

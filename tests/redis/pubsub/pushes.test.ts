@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, onTestFinished, type TestContext, test } from "vitest";
 import { type NodeProcess, settled } from "../../support/processes/node-process.ts";
 import { numbered } from "../../support/redis/pubsub.ts";
@@ -71,14 +71,14 @@ describe("compared with Valkey", () => {
   test("random commands cause the same pushes", async (context) => {
     const sides = await openSides(context);
     await fc.assert(
-      fc.asyncProperty(pushSequences, (steps) => playPushes(steps, ...sides)),
+      fc.property(pushSequences, (steps) => playPushes(steps, ...sides)),
       { numRuns: Number(process.env.REDIS_RUNS || 15), endOnFailure: true },
     );
   });
 
   test("random commands cause the same pushes while a node joins and stops", async (context) => {
     const sides = await openSides(context);
-    const sequences = fc.sample(pushSequences, 50).reverse();
+    const sequences = (await fc.sample(pushSequences, { numRuns: 50 })).reverse();
     await duringMoves("random", (round) => playPushes(sequences[round % sequences.length]!, ...sides));
   });
 

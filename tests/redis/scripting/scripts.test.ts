@@ -2,7 +2,7 @@
  * Checks that the native implementations of packages' scripts reply as a real redis-server does when it runs
  * their Lua text.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
 import { decode, type Node, RespConnection } from "../../support/redis/resp.ts";
 import { type RedisSubject, startRedisSubject } from "../../support/redis/subject.ts";
@@ -143,7 +143,7 @@ async function compare(
   await both(["SCRIPT", "FLUSH"], ["SCRIPT", "FLUSH"]);
   const steps = fc.array(fc.tuple(state, call, fc.boolean()), { minLength: 1, maxLength: 6 });
   await fc.assert(
-    fc.asyncProperty(steps, async (sequence) => {
+    fc.property(steps, async (sequence) => {
       await both(["FLUSHALL"], ["FLUSHALL"]);
       for (const [before, { args, isOdd }, byHash] of sequence) {
         await both(before, before);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { Random } from "../random.ts";
 import { checkLinearizability, describeVerdict, type Operation, type Step } from "./linearizability.ts";
@@ -254,9 +254,9 @@ const operation = fc
   });
 
 describe("any small history", () => {
-  test("gets the same verdict as a brute-force search", () => {
+  test("gets the same verdict as a brute-force search", async () => {
     const verdicts = { yes: 0, no: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(operation, { maxLength: 6 }), (history) => {
         const expected = bruteForce(history);
         verdicts[expected ? "yes" : "no"]++;

@@ -1,5 +1,5 @@
 /** What a change of a few bits costs in a large value, and how it is rolled back. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Segments } from "../../../storage/segments.ts";
@@ -39,7 +39,7 @@ test("setting a bit in a large value or at its end neither copies nor replicates
   ).toBe(true);
 });
 
-test("changes of a large value are replicated, or rolled back without a trace", () => {
+test("changes of a large value are replicated, or rolled back without a trace", async () => {
   const offsets = fc.array(fc.nat(2_400_000), { minLength: 1, maxLength: 3 });
   const others = fc.constantFrom(
     expire,
@@ -47,7 +47,7 @@ test("changes of a large value are replicated, or rolled back without a trace", 
     ofKey(Code.delete, key),
   );
   const changes = fc.array(fc.oneof({ weight: 3, arbitrary: offsets.map((all) => setBits(...all)) }, others));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(200_000), changes, fc.array(offsets), (length, undone, kept) => {
       const pair = new PartitionPair();
       pair.run(setOf(key, Buffer.alloc(length, 0x11)));

@@ -1,5 +1,5 @@
 import { crc32 } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
 import type { Plain } from "../../../../tests/support/node/ask.ts";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
@@ -60,9 +60,9 @@ function sealed(payload: Buffer): Buffer {
   return copy;
 }
 
-test("RESTORE either rejects a corrupted payload or stores a usable value", () => {
+test("RESTORE either rejects a corrupted payload or stores a usable value", async () => {
   const change = fc.record({ at: fc.nat(40), byte: fc.nat(255), cut: fc.nat(6), isSealed: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(...keys),
       fc.array(change, { minLength: 1, maxLength: 4 }),

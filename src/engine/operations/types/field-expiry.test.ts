@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
 import type { Plain } from "../../../../tests/support/node/ask.ts";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
@@ -23,13 +23,13 @@ const keyExpiry = (): Plain => pair.one(Code.expiry, ["k"], { flags: 1 });
 const field = fc.constantFrom("a", "b", "10", "", "c".repeat(200));
 const fields = fc.uniqueArray(field, { minLength: 1, maxLength: 4 });
 
-test("a hash with field expiry matches a reference model, on the owner and the replica", () => {
+test("a hash with field expiry matches a reference model, on the owner and the replica", async () => {
   const step = fc.oneof(
     fc.record({ kind: fc.constantFrom("set", "remove", "persist"), fields, ms: fc.constant(0) }),
     fc.record({ kind: fc.constantFrom("expire", "expire key"), fields, ms: fc.integer({ min: 1, max: 30 }) }),
     fc.record({ kind: fc.constant("wait"), fields, ms: fc.integer({ min: 1, max: 10 }) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       pair = new PartitionPair();
       /** By field: when it expires. */

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
 import type { Plain } from "../../../../tests/support/node/ask.ts";
 import { byPosition } from "../../../../tests/support/node/by-position.ts";
@@ -29,13 +29,13 @@ function fields(key = "k"): Record<string, string> {
 const name = fc.constantFrom("a", "b", "10", "", "c".repeat(127), "d".repeat(128), "e".repeat(3_000));
 const names = fc.array(name, { minLength: 1, maxLength: 9 });
 
-test("a hash matches a Map under random changes, on the owner and the replica", () => {
+test("a hash matches a Map under random changes, on the owner and the replica", async () => {
   const change = fc.oneof(
     fc.record({ kind: fc.constant("set" as const), names, value: fc.oneof(name, fc.constant("7")) }),
     fc.record({ kind: fc.constant("remove" as const), names, value: name }),
     fc.record({ kind: fc.constant("add" as const), names, value: fc.constant("5") }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.array(change, { minLength: 1, maxLength: 4 }), { maxLength: 20 }), (batches) => {
       pair = new PartitionPair();
       const model = new Map<string, string>();

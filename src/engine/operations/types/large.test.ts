@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { deltaByPosition } from "../../../../tests/support/node/by-position.ts";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
@@ -36,7 +36,7 @@ const step = fc.oneof(
 function pairsOf(packed: unknown): Map<string, string> {
   const all = new Map<string, string>();
   const buffer = Buffer.from(packed as string, "latin1");
-  for (let at = 0; at < buffer.length; ) {
+  for (let at = 0; at < buffer.length;) {
     const take = (): string => {
       const length = buffer[at]!;
       at += 1 + length;
@@ -48,8 +48,8 @@ function pairsOf(packed: unknown): Map<string, string> {
   return all;
 }
 
-test("a hash of any size matches a model on the owner and the replica, and leaks no fragments", () => {
-  fc.assert(
+test("a hash of any size matches a model on the owner and the replica, and leaks no fragments", async () => {
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 60 }), (steps) => {
       pair = new PartitionPair();
       const model = new Map<string, string>();
@@ -102,8 +102,8 @@ function membersOf(packed: unknown): [string, number][] {
   return found;
 }
 
-test("a sorted set of any size keeps its members in order and reports their ranks", () => {
-  fc.assert(
+test("a sorted set of any size keeps its members in order and reports their ranks", async () => {
+  await fc.assert(
     fc.property(fc.array(sortedStep, { minLength: 1, maxLength: 50 }), (steps) => {
       pair = new PartitionPair();
       const model = new Map<string, number>();

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { OperationArguments } from "../../../../tests/support/node/by-position.ts";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
@@ -96,9 +96,9 @@ test.each([
   ["many", { packedBytesMax: 60, fragmentBytes: 40 }],
 ])(
   "a list stored in %s matches an array on the owner and the replica, and leaks no fragments",
-  (_, sizes) => {
+  async (_, sizes) => {
     Object.assign(fragmentation, sizes);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 50 }), value, (steps, wanted) => {
         pair = new PartitionPair();
         const model: string[] = [];

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { byPosition } from "../../../../tests/support/node/by-position.ts";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
@@ -28,8 +28,8 @@ function membersOf(pair: PartitionPair, type: Type): [name: string, score: numbe
 
 const number = fc.oneof(fc.double({ noNaN: true }), fc.integer({ min: -3, max: 3 }));
 
-test("scores survive encoding, and their bytes sort in numeric order", () => {
-  fc.assert(
+test("scores survive encoding, and their bytes sort in numeric order", async () => {
+  await fc.assert(
     fc.property(number, number, (a, b) => {
       const [one, other] = [scoreOf(a), scoreOf(b)];
       expect([scoreAt(one, 0), scoreAt(other, 0)]).toEqual([a + 0, b + 0]);
@@ -41,7 +41,7 @@ test("scores survive encoding, and their bytes sort in numeric order", () => {
 
 const name = fc.constantFrom("a", "b", "aa", "", "c".repeat(200), "d", "e");
 
-test("a sorted set stays ordered by score and name under random changes, on the owner and the replica", () => {
+test("a sorted set stays ordered by score and name under random changes, on the owner and the replica", async () => {
   const step = fc.oneof(
     fc.record({
       kind: fc.constant("add" as const),
@@ -56,7 +56,7 @@ test("a sorted set stays ordered by score and name under random changes, on the 
       given: fc.tuple(fc.integer({ min: -4, max: 4 }), fc.nat(3)),
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 25 }), (steps) => {
       const pair = new PartitionPair();
       let model: [string, number][] = [];
@@ -92,8 +92,8 @@ test("a sorted set stays ordered by score and name under random changes, on the 
   );
 });
 
-test("a set holds no duplicates, and pops the requested number of members", () => {
-  fc.assert(
+test("a set holds no duplicates, and pops the requested number of members", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.array(name, { minLength: 1, maxLength: 9 }), { minLength: 1, maxLength: 9 }),
       fc.nat(5),

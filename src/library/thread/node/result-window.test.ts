@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { systemRuntime } from "../../../base/runtime.ts";
 import {
@@ -62,7 +62,7 @@ class Node {
   }
 }
 
-test("every request is answered once, as if all had been executed in the order of the calls", () => {
+test("every request is answered once, as if all had been executed in the order of the calls", async () => {
   const request = fc.tuple(
     fc.constantFrom(Code.get, Code.get, Code.delete),
     fc.constantFrom("a", "b", "ab", "ba"),
@@ -85,7 +85,7 @@ test("every request is answered once, as if all had been executed in the order o
     for (const _ of steps) for (const step of ["answer", "read", "tick"] as const) node[step]();
     expect(node.answers.sort(([a], [b]) => a - b)).toEqual([...expected.entries()]);
   });
-  fc.assert(property, { seed: 1, numRuns: 300 });
+  await fc.assert(property, { seed: 1, numRuns: 300 });
 });
 
 test("reads that are all in flight stay within the limit, and each is repeated at most once", () => {
