@@ -75,6 +75,6 @@ async function open(nats, size) {
   }
   await asked.call("settled", size);
   await asked.call("fill", null, keyCount, valueBytes);
-  for (let gets = 0; gets < warmUpGets; ) gets += (await asked.call("run", inFlightMany, 1)).operations;
+  for (let gets = 0; gets < warmUpGets;) gets += (await asked.call("run", inFlightMany, 1)).operations;
   return { asked, port: await asked.call("openRedis"), keys: await asked.call("keys") };
 }

@@ -168,7 +168,7 @@ async function answered(socket, find) {
 async function settled(pid) {
   const giveUpAt = performance.now() + settleMsMax;
   let bytes = rssOf(pid);
-  for (let same = 0; same < 4 && performance.now() < giveUpAt; ) {
+  for (let same = 0; same < 4 && performance.now() < giveUpAt;) {
     await sleep(500);
     const now = rssOf(pid);
     same = now < bytes * 0.999 ? 0 : same + 1;

@@ -46,7 +46,7 @@ function open(port, beginning, answerBytes, answered) {
     let at = 0;
     socket.on("error", reject);
     socket.on("data", (bytes) => {
-      for (let from = 0; from < bytes.length; ) {
+      for (let from = 0; from < bytes.length;) {
         if (at === 0 && !beginning.startsWith(bytes.toString("latin1", from, from + beginning.length))) {
           failure ??= `unexpected reply: ${bytes.toString("latin1", from, from + 80)}`;
           socket.destroy();

@@ -153,7 +153,7 @@ function parse(binary) {
 /** An operator's `depth` counts the blocks that are open before it, and its `labels` are the targets of a branch. */
 function readOperators(reader, binary) {
   const operators = [];
-  for (let depth = 0; depth >= 0; ) {
+  for (let depth = 0; depth >= 0;) {
     const from = reader.position;
     if (!reader.read() || reader.state === State.ERROR) throw reader.error;
     const { code, brDepth, brTable } = reader.result;

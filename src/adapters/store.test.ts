@@ -163,7 +163,7 @@ test("clusters that take turns at one database all save their writes, whichever 
       for (const change of changes)
         if (change.version > (rows.get(change.key)?.version ?? "")) rows.set(change.key, change);
       // Two clusters can't order writes within one millisecond.
-      for (const savedAtMs = Date.now(); Date.now() === savedAtMs; ) await setImmediate();
+      for (const savedAtMs = Date.now(); Date.now() === savedAtMs;) await setImmediate();
     },
   };
   const [blue, green] = [

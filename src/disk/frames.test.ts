@@ -21,7 +21,7 @@ test("frames are read back as they were written, each at a multiple of 8", () =>
   const bytes = threeFrames({ position: 800, checksum: 7 });
   const chain = { position: 800, checksum: 7 };
   const bodies: string[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const frame = frameAt(bytes, at, bytes.length, mark)!;
     expect(follows(chain, frame)).toBe(true);
     expect(frame).toMatchObject({ position: 800 + at, durable: 40, continues: false, isContinuation: false });

@@ -150,7 +150,7 @@ export class FrameSlab {
   seal(chain: Chain, mark: number, durable: number): Buffer {
     this.close();
     const { bytes, end } = this;
-    for (let at = 0; at < end; ) {
+    for (let at = 0; at < end;) {
       const next = at + frameBytesOf(bytes.readUIntBE(at + 13, 3));
       bytes.writeUInt32BE(mark, at);
       bytes.writeUInt32BE(chain.checksum, at + 8);

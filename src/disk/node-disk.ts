@@ -76,14 +76,14 @@ class NodeFile implements DiskFile {
   }
 
   async write(bytes: Uint8Array, at: number): Promise<void> {
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       done += (await writeBytes(this.#fd, bytes, done, bytes.length - done, at + done)).bytesWritten;
     }
     if (this.#syncsWrites) await this.sync();
   }
 
   writeNow(bytes: Uint8Array, at: number): void {
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       done += writeSync(this.#fd, bytes, done, bytes.length - done, at + done);
     }
   }

@@ -96,7 +96,7 @@ class Part {
 function partsOf(pattern: Buffer): Part[] {
   const parts: Part[] = [];
   let byteSets: Uint8Array[] = [];
-  for (let at = 0; at < pattern.length; ) {
+  for (let at = 0; at < pattern.length;) {
     if (pattern[at] !== star) {
       const { bytes, next } = placeAt(pattern, at);
       byteSets.push(bytes);

@@ -41,7 +41,7 @@ export async function* iterateEntries<V>(
   options: IterationOptions,
 ): AsyncGenerator<[string, V], void> {
   for await (const { partition, keys } of scanPages(scope, options, "entries")) {
-    for (let next = 0; next < keys.length; ) {
+    for (let next = 0; next < keys.length;) {
       const values = await readValues(scope, partition, keys.slice(next), options);
       for (const value of values) {
         const name = keys[next++]!.toString("utf8").slice(scope.prefix.length);
@@ -70,7 +70,7 @@ async function* scanPages(
   if (scope.host.handle.joining !== undefined) await scope.joined(options);
   const partitions = scope.host.handle.facts.partitionCount;
   for (let partition = 0; partition < partitions; partition++) {
-    for (let cursor = 0; cursor < cursorEnd; ) {
+    for (let cursor = 0; cursor < cursorEnd;) {
       const scan = scanOf(0, cursor, pageEntries, pattern);
       const page = (result: Result): Page & { next: number } => {
         const [[next, found]] = result as unknown as [[number, Span[]]];

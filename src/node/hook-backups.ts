@@ -93,7 +93,7 @@ async function* chunksOf(backup: unknown): AsyncGenerator<Uint8Array, void> {
 function fillerOf(chunks: AsyncIterator<Uint8Array, void>): (bytes: Uint8Array) => Promise<number> {
   let rest: Uint8Array = new Uint8Array();
   return async (bytes) => {
-    for (let length = 0; ; ) {
+    for (let length = 0; ;) {
       const part = rest.subarray(0, bytes.length - length);
       bytes.set(part, length);
       length += part.length;

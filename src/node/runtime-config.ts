@@ -120,7 +120,7 @@ export class RuntimeConfig {
     const { ring, runtime } = this.#options;
     const question = { method: confirmMethod, payload: ring.map.epoch };
     const endMs = runtime.monotonicMs() + ring.config.requestDeadlineMs;
-    for (let waiting = nodesOf(ring); waiting.length > 0 && runtime.monotonicMs() < endMs; ) {
+    for (let waiting = nodesOf(ring); waiting.length > 0 && runtime.monotonicMs() < endMs;) {
       const { missing } = await poll(ring, question, waiting);
       if (missing.length > 0) await sleep(runtime, retryMs);
       waiting = nodesOf(ring).filter((node) => missing.includes(node));

@@ -72,7 +72,7 @@ test("a fenced node that hasn't rejoined leaves immediately, without draining", 
   // Give its record to another incarnation.
   const members = await new MemoryCoordination(coordination.store).openBucket("cache-platform-members");
   const renewOther = async (beat: number): Promise<void> => {
-    for (let written = false; !written; ) {
+    for (let written = false; !written;) {
       const { value, revision } = (await members.get("two"))!;
       const record = { ...JSON.parse(Buffer.from(value).toString()), incarnation: "another", port, beat };
       written = (await members.update("two", Buffer.from(JSON.stringify(record)), revision)).written;
@@ -99,7 +99,7 @@ test("a node that is repeatedly declared dead backs off before rejoining, and lo
   const members = await new MemoryCoordination(coordination.store).openBucket("cache-platform-members");
   const markDead = async (): Promise<void> => {
     const { incarnation } = two;
-    for (let written = false; !written; ) {
+    for (let written = false; !written;) {
       const { value, revision } = (await members.get("two"))!;
       const record = { ...JSON.parse(Buffer.from(value).toString()), dead: true };
       written = (await members.update("two", Buffer.from(JSON.stringify(record)), revision)).written;

@@ -19,7 +19,7 @@ function storeOf(prefix?: string, memory = new StoreMemory()): PartitionStore {
 }
 
 function copy(from: PartitionStore, to: PartitionStore): PartitionStore {
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     const { image, next } = from.image(cursor, 16 * 1024);
     to.apply(image);
     cursor = next;

@@ -56,7 +56,7 @@ function chosen(
 ): { refs: number[]; total: number; next: number } {
   const refs: number[] = [];
   let total = 0;
-  for (let from = cursor; from < cursorEnd; ) {
+  for (let from = cursor; from < cursorEnd;) {
     const found = { hash: [] as number[], ref: [] as number[] };
     const next = index.range(from, entriesAtOnce, found);
     for (let i = 0; i < found.ref.length; i++) {
@@ -172,7 +172,7 @@ function visitRecords(image: Buffer, visit: SetRecord): void {
 function check(segments: Pick<Segments, "sizeBytesMax" | "isLarge">, image: Buffer): boolean {
   const block = blockBytes.find((one) => one >= image.length) ?? Number.POSITIVE_INFINITY;
   let isWhole = block <= segments.sizeBytesMax && image.length >= block * filledShareMin;
-  for (let at = 0; at < image.length; ) {
+  for (let at = 0; at < image.length;) {
     const marks = image[at]!;
     const isKnown = (marks & (Mark.dead | Mark.own)) === 0;
     const contentFrom = at + headerBytesOf(marks);

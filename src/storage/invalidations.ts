@@ -155,7 +155,7 @@ export class Invalidations {
 
   /** Adds the output of {@link encode} or {@link encodeInvalidation}. Throws a RangeError if it is truncated. */
   apply(encoded: Buffer): void {
-    for (let at = 0; at < encoded.length; ) {
+    for (let at = 0; at < encoded.length;) {
       const end = at + headerBytes + encoded.readUInt16BE(at + 7);
       if (end > encoded.length) throw new RangeError("truncated invalidation");
       const name = encoded.toString("latin1", at + headerBytes, end);

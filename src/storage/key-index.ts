@@ -63,7 +63,7 @@ export class KeyIndex {
   find<T>(hash: number, isKey: { holds(ref: number, key: T): boolean }, key: T): number {
     const page = this.#pages[(hash >>> 1) >>> (31 - this.#depth)]!;
     const { table, slots } = page;
-    for (let slot = homeOf(hash, page); ; ) {
+    for (let slot = homeOf(hash, page); ;) {
       const ref = table[slot * 2 + 1]!;
       if (ref === 0) return 0;
       if (table[slot * 2] === hash && isKey.holds(ref, key)) {
@@ -80,7 +80,7 @@ export class KeyIndex {
     const page = this.pageOf(hash);
     const { table, slots } = page;
     const refs: number[] = [];
-    for (let slot = homeOf(hash, page); table[slot * 2 + 1] !== 0; ) {
+    for (let slot = homeOf(hash, page); table[slot * 2 + 1] !== 0;) {
       if (table[slot * 2] === hash) refs.push(table[slot * 2 + 1]!);
       if (++slot === slots) slot = 0;
     }
@@ -96,7 +96,7 @@ export class KeyIndex {
   seek(hash: number, ref: number): boolean {
     const page = this.#pages[(hash >>> 1) >>> (31 - this.#depth)]!;
     const { table, slots } = page;
-    for (let slot = homeOf(hash, page); table[slot * 2 + 1] !== 0; ) {
+    for (let slot = homeOf(hash, page); table[slot * 2 + 1] !== 0;) {
       if (table[slot * 2 + 1] === ref) {
         this.#page = page;
         this.#slot = slot;
@@ -142,7 +142,7 @@ export class KeyIndex {
     const page = this.#page;
     const { table, slots } = page;
     let hole = this.#slot;
-    for (let slot = hole; ; ) {
+    for (let slot = hole; ;) {
       if (++slot === slots) slot = 0;
       const ref = table[slot * 2 + 1]!;
       if (ref === 0) break;
@@ -284,7 +284,7 @@ export function homeOf(hash: number, page: Page): number {
  * comes from {@link homeOf}.
  */
 export function candidateIn({ table, slots }: Page, hash: number, home: number): number {
-  for (let slot = home; ; ) {
+  for (let slot = home; ;) {
     const ref = table[slot * 2 + 1]!;
     if (ref === 0 || table[slot * 2] === hash) return ref;
     if (++slot === slots) slot = 0;

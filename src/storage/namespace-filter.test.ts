@@ -12,7 +12,7 @@ test.each([1, 100_000, 3_000_000])(
     const [store, replica] = [testStores().create(), testStores().create()];
     const [key, other] = [Buffer.from("shop:rows:1"), Buffer.from("plain")];
     for (const one of [key, key, other]) store.set(one, Buffer.alloc(size), 0, 1);
-    for (let cursor = 0; cursor < cursorEnd; ) {
+    for (let cursor = 0; cursor < cursorEnd;) {
       const { image, next } = store.image(cursor, 1_000);
       replica.apply(image);
       cursor = next;

@@ -422,7 +422,7 @@ export class PartitionStore {
 
   /** Whether a marker affects an entry whose unsigned hash is in `[from, to)`. */
   hasInvalidated(from: number, to: number): boolean {
-    for (let cursor = from; cursor < to; ) {
+    for (let cursor = from; cursor < to;) {
       const found = { hash: [] as number[], ref: [] as number[] };
       cursor = this.#entries.index.range(cursor, 4, found);
       if (found.ref.some((ref, i) => found.hash[i]! < to && this.access.verdict(ref) !== Verdict.alive))

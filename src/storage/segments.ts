@@ -418,7 +418,7 @@ export class Segments {
     if (kept + count > ownSegmentsMax || this.#segments.length - this.#spare.length + count > numberMax) {
       throw new RangeError(`an entry of ${contentBytes} bytes exceeds the segment limit`);
     }
-    for (let from = 0; from < contentBytes; ) {
+    for (let from = 0; from < contentBytes;) {
       const left = contentBytes - from;
       const fitting = blockBytes.findLast((one) => one <= left && one <= this.sizeBytesMax);
       const segment = this.#allocate(fitting ?? blockBytes[0], Queue.own);

@@ -10,7 +10,7 @@ import { expiresAtMsAt } from "./record.ts";
 const entriesAtOnce = 256;
 
 function* refsOf({ index }: Entries): Generator<number, void> {
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     const found = { hash: [], ref: [] as number[] };
     cursor = index.range(cursor, entriesAtOnce, found);
     yield* found.ref;

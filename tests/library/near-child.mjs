@@ -44,7 +44,7 @@ async function call() {
 
 /** Blocks the event loop, and reads the near cache meanwhile. */
 function block(forMs) {
-  for (const untilMs = nowMs() + forMs; nowMs() < untilMs; ) {
+  for (const untilMs = nowMs() + forMs; nowMs() < untilMs;) {
     const key = `key-${Math.floor(Math.random() * keyCount)}`;
     const invokedAt = nowMs();
     const value = cache.peek(key);

@@ -75,7 +75,7 @@ test("SCAN, KEYS, DBSIZE and FLUSHALL cover only a node's own keys, so all nodes
   const byScan: string[][] = [];
   for (const node of [0, 1, 2]) {
     const found: string[] = [];
-    for (let cursor = "0"; ; ) {
+    for (let cursor = "0"; ;) {
       const [next, keys] = (await tree(node, "SCAN", cursor, "COUNT", "7")).elements!;
       found.push(...keys!.elements!.map((key) => key.text!));
       cursor = next!.text!;
@@ -216,7 +216,7 @@ test("WATCH loses no update when the transaction also publishes", async () => {
   const increment = async (): Promise<number> => {
     const client = new Redis(port, "127.0.0.1");
     let value = 0;
-    for (let commits = 0; commits < 50; ) {
+    for (let commits = 0; commits < 50;) {
       await client.watch("watched");
       value = Number(await client.get("watched")) + 1;
       if ((await client.multi().publish("channel", "x").set("watched", value).exec()) !== null) commits++;

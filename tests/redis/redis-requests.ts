@@ -180,7 +180,7 @@ export class Fuzzer {
   #cut(input: Buffer): Buffer[] {
     const chunks: Buffer[] = [];
     const most = 1 + this.#chance.below(1 + this.#chance.below(100));
-    for (let at = 0; at < input.length; ) {
+    for (let at = 0; at < input.length;) {
       const size = 1 + this.#chance.below(most);
       chunks.push(input.subarray(at, at + size));
       at += size;

@@ -179,7 +179,7 @@ export class CheckedStore {
   /** Compacts fully, then asserts a bound on the remaining overhead. */
   drain(): void {
     // Repeat, because each call samples only some segments.
-    for (let idle = 0; idle < 20; ) idle = this.store.compact(1_000) === 0 ? idle + 1 : 0;
+    for (let idle = 0; idle < 20;) idle = this.store.compact(1_000) === 0 ? idle + 1 : 0;
     this.check();
     this.#checkBytes(1.5, 8);
   }
@@ -192,7 +192,7 @@ export class CheckedStore {
     }
     this.#throughout = throughout;
     const seen = new Set<string>();
-    for (let cursor = 0; ; ) {
+    for (let cursor = 0; ;) {
       const next = this.store.scan(cursor, limit, nowMs, (key, entry) => {
         const name = nameOf(key);
         strictEqual(seen.has(name), false);
@@ -259,7 +259,7 @@ export class CheckedStore {
     this.check();
     const seen = new Set<string>();
     for (const [name, entry] of model.entries) this.#same(store.peek(keyOf(name), beforeAllMs), entry);
-    for (let cursor = 0; cursor < cursorEnd; ) {
+    for (let cursor = 0; cursor < cursorEnd;) {
       cursor = store.scan(cursor, 100, beforeAllMs, (key, entry) => {
         const name = nameOf(key);
         strictEqual(seen.has(name), false);

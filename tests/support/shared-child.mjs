@@ -11,7 +11,7 @@ const AsyncFunction = (async () => {}).constructor;
 /** Writes synchronously, so that the line survives a kill. A full pipe accepts only a part of it, or nothing. */
 function say(message) {
   const line = Buffer.from(`${JSON.stringify(message)}\n`);
-  for (let written = 0; written < line.length; ) {
+  for (let written = 0; written < line.length;) {
     try {
       written += writeSync(1, line, written);
     } catch (error) {

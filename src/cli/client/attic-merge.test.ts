@@ -58,7 +58,7 @@ async function read(run: (one: Operation) => Result | Promise<Result>, key: stri
   if (value === null || value instanceof Span) return value?.buffer.toString();
   const members = await run(operation(Code.members, [Buffer.from(key)], { flags: Type.set }));
   const names = [];
-  for (const one = new PackedCursor(Type.set, members as Span); one.next(); )
+  for (const one = new PackedCursor(Type.set, members as Span); one.next();)
     names.push(Buffer.from(one.bytes.subarray(one.nameFrom, one.nameTo)).toString());
   return names.sort();
 }

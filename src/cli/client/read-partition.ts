@@ -30,7 +30,7 @@ async function readOnce(
   const exported = new ExportedPartition(runtime, memory);
   let begin: ExportBegin | undefined;
   try {
-    for (let id = ""; ; ) {
+    for (let id = ""; ;) {
       const path = `/export?partition=${partition}${id === "" ? "" : `&id=${id}`}`;
       const chunk = decodeChunk(await retries.post(url, path));
       if (chunk.kind === "failed") {

@@ -44,7 +44,7 @@ export async function restore(context: ClientContext): Promise<number> {
   const work = new Restore(context, paths.length > 1 ? firstOccurrences(runtime) : () => true);
   const { tally } = work;
   try {
-    for (let files = paths; files.length > 0; ) {
+    for (let files = paths; files.length > 0;) {
       for (const file of files) await withSource(file, context, (source) => work.run(source));
       // A node that has just started may have added files, which the operator is about to delete.
       files = attic === undefined ? [] : await newestFirst((await listAttic(path))!, listed, context);

@@ -189,7 +189,7 @@ export async function watchLines(
   };
   process.on("SIGINT", stop);
   process.on("SIGTERM", stop);
-  for (let shown: StatusSnapshot | undefined = first; open; ) {
+  for (let shown: StatusSnapshot | undefined = first; open;) {
     complete = shown !== undefined && isComplete(shown.report);
     const line = shown === undefined ? { healthy: false, error: "no member is responding" } : asJson(shown);
     await context.out(`${JSON.stringify(line)}\n`);

@@ -32,7 +32,7 @@ export async function* libraryEntries(context: ClientContext): AsyncGenerator<Li
     seed: seedOf(runtime.randomBytes(seedBytes)),
   });
   for (let partition = 0, partitions = 1; partition < partitions; partition++) {
-    for (let query = ""; ; ) {
+    for (let query = ""; ;) {
       const chunk = decodeChunk(await http.post(values.url, `/export?partition=${partition}${query}`));
       if (chunk.kind === "failed")
         throw new CommandError(`Partition ${partition} can't be read: ${chunk.bytes}.`, 1);
@@ -50,7 +50,7 @@ export async function* libraryEntries(context: ClientContext): AsyncGenerator<Li
 
 function entriesOf(store: PartitionStore): LibraryEntry[] {
   const entries: LibraryEntry[] = [];
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     cursor = store.scan(cursor, entriesPerScan, -Infinity, (key, stored) => {
       const loss = lossOf(new Entry(stored));
       if (loss !== undefined) entries.push({ key: Buffer.from(key), loss });

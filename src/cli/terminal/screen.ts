@@ -49,7 +49,7 @@ export function keysIn(typed: string): Key[] {
   // A lone ESC is the Escape key, because escape sequences arrive in one chunk.
   if (typed === "\x1b") return ["back"];
   const pressed: Key[] = [];
-  for (let at = 0; at < typed.length; ) {
+  for (let at = 0; at < typed.length;) {
     const sequence = Object.keys(keys)
       .filter((one) => typed.startsWith(one, at))
       .sort((a, b) => b.length - a.length)[0];

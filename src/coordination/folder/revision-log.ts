@@ -135,7 +135,7 @@ export class RevisionLog {
    */
   #readNewRevisions(): boolean {
     const files: RevisionFile[] = [];
-    for (let last = this.#head; ; ) {
+    for (let last = this.#head; ;) {
       const file = readRevision(this.path, last.revision + 1);
       if (file === undefined) break;
       if (file === "damaged" || file.parent !== last.id) return false;

@@ -52,7 +52,7 @@ export function sector(from, to, inner, outer) {
  */
 export function sectors(partitions, total, inner, outer) {
   let path = "";
-  for (let i = 0; i < partitions.length; ) {
+  for (let i = 0; i < partitions.length;) {
     const first = /** @type {number} */ (partitions[i]);
     let end = first + 1;
     while (++i < partitions.length && partitions[i] === end) end++;

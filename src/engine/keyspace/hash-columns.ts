@@ -10,7 +10,7 @@ const empty = new Span();
 
 export function columnOf(fields: Span, column: Column): Span {
   edit.of(empty);
-  for (const all = new PackedCursor(Type.hash, fields); all.next(); ) {
+  for (const all = new PackedCursor(Type.hash, fields); all.next();) {
     if (column === "name") edit.put(all.bytes, all.from, all.valueAt);
     edit.putText(empty);
     if (column === "value") edit.put(all.bytes, all.valueAt, all.end);

@@ -11,7 +11,7 @@ export const integerSetMembersMax = 512;
 export function inRedisOrder(members: Span): Span {
   if (members.length > integerSetMembersMax * (1 + integerBytesMax)) return members;
   const integers: { readonly value: number | bigint; readonly from: number; readonly end: number }[] = [];
-  for (const all = new PackedCursor(Type.set, members); all.next(); ) {
+  for (const all = new PackedCursor(Type.set, members); all.next();) {
     const { bytes, nameFrom, nameTo, from, end } = all;
     const small = smallIntegerAt(bytes, nameFrom, nameTo);
     const value = Number.isNaN(small) ? integerOf(new Span().of(bytes, nameFrom, nameTo).buffer) : small;

@@ -216,7 +216,7 @@ export function countOf(type: number, value: Span): number {
 export function storeRefusal(type: number, members: Span): Failure | undefined {
   if (members.length <= storedBytesMax) return undefined;
   let largestBytes = 0;
-  for (const all = new PackedCursor(type, members); all.next(); ) {
+  for (const all = new PackedCursor(type, members); all.next();) {
     if (type === Type.sortedSet && all.nameTo - all.nameFrom > sortedNameBytesMax) return memberTooLarge;
     largestBytes = Math.max(largestBytes, all.end - all.from);
     if (all.end - members.from - largestBytes > storedBytesMax) return tooLarge;

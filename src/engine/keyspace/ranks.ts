@@ -197,7 +197,7 @@ export class Ranks {
   /** Removes `count` members starting at rank `first`. Returns their size in bytes. */
   remove(first: number, count: number): number {
     let sizeBytes = 0;
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       const { path, leaf, place } = this.#at(first);
       const dropped = place === 0 ? this.#dropLeaves(path, left) : undefined;
       const taken = dropped ?? this.#take(path, leaf, this.#span(leaf), place, left);
@@ -253,7 +253,7 @@ export class Ranks {
       const { bytes, from, length } = this.#span(branch);
       // Binary search for the last child that may start before the boundary.
       let low = 0;
-      for (let high = length / childBytes - 1; low < high; ) {
+      for (let high = length / childBytes - 1; low < high;) {
         const middle = (low + high + 1) >>> 1;
         const at = from + middle * childBytes;
         const isBehind =

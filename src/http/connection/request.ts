@@ -137,7 +137,7 @@ export function parametersOf(query: string, wanted: string): Buffer[] {
   if (query === "") return [];
   const found: Buffer[] = [];
   const inOtherCase: Buffer[] = [];
-  for (let start = 0; start <= query.length; ) {
+  for (let start = 0; start <= query.length;) {
     const end = indexOfOrEnd(query, "&", start, query.length);
     const nameEnd = indexOfOrEnd(query, "=", start, end);
     const name = decodeForm(query, start, nameEnd).toString("latin1");

@@ -108,7 +108,7 @@ export class JsonFields {
     if (this.error !== undefined) return;
     if (!this.#utf8.add(chunk)) this.error = "The request body isn't UTF-8.";
     const { length } = chunk;
-    for (let i = 0; i < length && this.error === undefined; ) {
+    for (let i = 0; i < length && this.error === undefined;) {
       if (this.#next === Next.string) i = this.#readString(chunk, i);
       else if (this.#next === Next.scalar) i = this.#readScalar(chunk, i);
       else {

@@ -158,7 +158,7 @@ function membersOf(type: number, packed: Span, firstIndex: number): Member[] {
   const part = (from: number, to: number): Excerpt =>
     excerptOf(new Span().of(packed.bytes, from, Math.min(to, from + memberBytesMax)).buffer, to - from);
   const members: Member[] = [];
-  for (const all = new PackedCursor(type, packed); all.next(); ) {
+  for (const all = new PackedCursor(type, packed); all.next();) {
     const name = part(all.nameFrom, all.nameTo);
     if (type === Type.hash) members.push({ field: name, value: part(all.valueFrom, all.end) });
     else if (type === Type.list) members.push({ index: firstIndex + members.length, value: name });

@@ -75,7 +75,7 @@ export class Loader<V> {
   async #await(name: string, first: Loaded): Promise<LoadedValue<V>> {
     const { codec, host } = this.#scope;
     const untilMs = host.runtime.monotonicMs() + awaitedLoadsMax * loadMsMax;
-    for (let loaded = first; host.runtime.monotonicMs() < untilMs; ) {
+    for (let loaded = first; host.runtime.monotonicMs() < untilMs;) {
       const { status, found, message } = loaded;
       if (status === Status.hit || status === Status.made)
         return { value: isNegative(found!) ? undefined : await codec.decodeFound(found!, name) };

@@ -200,7 +200,7 @@ class PartitionEntries<V> implements HookCache<V> {
   }
 
   async *#keysOf(partition: number): AsyncGenerator<Buffer, void> {
-    for (let cursor = 0; cursor < cursorEnd; ) {
+    for (let cursor = 0; cursor < cursorEnd;) {
       await this.#access.pause(partition);
       const page = this.#access.execute(
         partition,

@@ -125,7 +125,7 @@ export class Attempt<V> {
     // The wait doesn't count against the caller's timeout.
     const timeoutMs = limit && Math.min(timeoutMsOf(limit.timeout!) + 2 * waitMs, 600_000);
     const call = timeoutMs === undefined ? undefined : { timeout: timeoutMs / 1_000 };
-    for (let ticket = 0; ; ) {
+    for (let ticket = 0; ;) {
       const request = takeTurnOf(key, { ticket, lifeMs, waitMs });
       const { status, token, found } = await this.#scope.execute(request, copyOfLoaded, call);
       ticket = token.id;

@@ -121,7 +121,7 @@ export function freeInvalidated(store: PartitionStore, lsn: number, nowMs: numbe
 
 /** With a `filter`, images may be empty, so that each step is short. Entries may be removed between steps. */
 export function* imagesOf(store: PartitionStore, filter?: EntryFilter): Generator<Buffer> {
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     if (store.fragments > 0 || filter !== undefined) {
       const large: Key[] = [];
       const { entries, next } = entriesFrom(store, cursor, large, filter);

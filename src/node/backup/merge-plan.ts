@@ -59,7 +59,7 @@ export function planMerge(input: MergeInput): MergePlan {
     else plan[action]++;
     live.remove(keyOf(entry.key));
   }
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     cursor = live.store.scan(cursor, scannedAtOnce, live.nowMs, (key, stored) => {
       const found = new Entry(stored);
       if (isBackedKey(spanOf(key)) || !precedence.wasDeleted(found.writtenAt)) return;
@@ -114,7 +114,7 @@ function hasSameValue(own: Entry, found: Entry, live: Keyspace, key: Buffer): bo
 /** Independent of the members' order, which depends on a partition's hash seed. */
 function digestOf(type: number, packed: Buffer): bigint {
   let sum = 0n;
-  for (const members = new PackedCursor(type, spanOf(packed)); members.next(); ) {
+  for (const members = new PackedCursor(type, spanOf(packed)); members.next();) {
     const hash = createHash("sha256").update(members.bytes.subarray(members.from, members.end));
     sum += BigInt(`0x${hash.digest("hex")}`);
   }

@@ -27,7 +27,7 @@ export async function mergeImage(service: ImportTarget, request: MergeRequest): 
     throw new RangeError("the entries don't match the request");
   const logging = log === undefined ? [] : [logRestoreOf(Buffer.from(log.text), log.version, born)];
   // Each round that fails leaves out at least one more key.
-  for (let pending = entries; ; ) {
+  for (let pending = entries; ;) {
     const writes = await writesOf(service, pending, request);
     if (writes === undefined) return notApplied;
     const guards = [...guardOf(pending, born), ...writes.guards];

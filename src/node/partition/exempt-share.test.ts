@@ -302,7 +302,7 @@ describe("Put.isExempt", () => {
   test("is kept by export and import", async () => {
     const [from, to] = [await start({ partitions: 1 }, 1), await start(withoutPatterns, 1)];
     await putExempt(from.nodes[0]!, "s", value);
-    for (let chunk = decodeChunk(await from.nodes[0]!.exportPartition(0, undefined)); ; ) {
+    for (let chunk = decodeChunk(await from.nodes[0]!.exportPartition(0, undefined)); ;) {
       if (chunk.kind === "image") await importImage(to.nodes[0]!, chunk.bytes, { nowMs: 0, replace: false });
       if (chunk.end !== undefined) break;
       chunk = decodeChunk(await from.nodes[0]!.exportPartition(0, chunk.id));

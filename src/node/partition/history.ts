@@ -58,7 +58,7 @@ export class RemovedKeys {
     if (lsn < this.#from) return undefined;
     const keys: Buffer[] = [];
     for (const { bytes, sizeBytes } of this.#chunks) {
-      for (let at = 0; at < sizeBytes; ) {
+      for (let at = 0; at < sizeBytes;) {
         const end = at + headerBytes + bytes.readUInt32BE(at + 6);
         if (bytes.readUIntBE(at, 6) > lsn) keys.push(bytes.subarray(at + headerBytes, end));
         at = end;

@@ -469,7 +469,7 @@ function warnIfOverLimit({ log, stores }: PersistenceOptions): void {
 
 function* chunksOf({ store, dedupRecords }: Partition): Generator<Chunk> {
   for (const bytes of dedupRecords.encode()) yield { kind: "dedupRecords", bytes };
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     const { image, next } = store.image(cursor, chunkBytes);
     yield { kind: "image", bytes: image };
     cursor = next;

@@ -51,7 +51,7 @@ export function encodeRecords(records: readonly ReservationRecord[], sizeBytes: 
 /** Keys are views of `bytes`. */
 export function decodeRecords(bytes: Buffer): ReservationRecord[] {
   const records: ReservationRecord[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const entries = new Array<Entry>(uint16At(bytes, at + 4));
     records.push({ id: uint32At(bytes, at), entries });
     at += recordHeaderBytes;

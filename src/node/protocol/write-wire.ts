@@ -152,7 +152,7 @@ export function readWrites(message: Buffer, visit: (write: Write) => void): void
     dedupRecord: undefined,
   };
   const dedupRecord = { origin: "", sequence: 0, oldest: 0 };
-  for (let at = 0; at < message.length; ) {
+  for (let at = 0; at < message.length;) {
     if (at + headerBytes > message.length) throw new RangeError("truncated write in a message");
     write.session = uint32At(message, at);
     write.partition = uint16At(message, at + 4);

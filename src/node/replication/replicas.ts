@@ -510,7 +510,7 @@ function changedAfter({ store, history }: Replica, lsn: number): Buffer[] | unde
   const keys = history?.removals.after(lsn);
   if (keys === undefined) return undefined;
   let sizeBytes = 0;
-  for (let cursor = 0; cursor < cursorEnd && sizeBytes <= changedBytesMax; ) {
+  for (let cursor = 0; cursor < cursorEnd && sizeBytes <= changedBytesMax;) {
     cursor = store.changedAfter(lsn, cursor, changedAtOnce, (key) => {
       keys.push(Buffer.from(key));
       sizeBytes += key.length;

@@ -48,7 +48,7 @@ export async function drain(
     toggle(sketch, item);
   };
   for (let pass = 0; ; pass++) {
-    for (let found = -1; found < items.size; ) {
+    for (let found = -1; found < items.size;) {
       found = items.size;
       for (let at = 0; at < sketch.length; at += cellBytes)
         if (hasOneItem(sketch, at)) take(Buffer.from(sketch.subarray(at, at + itemBytes)));

@@ -129,7 +129,7 @@ export class Summaries {
     afterChunk?: () => void,
   ): Promise<void> {
     const { scheduler, runtime } = this.#options;
-    for (let cursor = 0; cursor < cursorEnd; ) {
+    for (let cursor = 0; cursor < cursorEnd;) {
       await scheduler.acquire();
       const fromMs = runtime.monotonicMs();
       cursor = store.scan(cursor, entriesAtOnce, Number.NEGATIVE_INFINITY, (key, entry) => {

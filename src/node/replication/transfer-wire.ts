@@ -265,7 +265,7 @@ export function encodePosition(lsn: number, keys: readonly Buffer[]): Buffer {
 /** Throws a RangeError if the bytes end within a key. */
 export function decodePosition(answer: Buffer): { lsn: number; keys: Buffer[] } {
   const keys: Buffer[] = [];
-  for (let at = 7; at < answer.length; ) {
+  for (let at = 7; at < answer.length;) {
     const end = at + 4 + answer.readUInt32BE(at);
     if (end > answer.length) throw new RangeError("truncated key in a message");
     keys.push(answer.subarray(at + 4, end));
@@ -344,7 +344,7 @@ export interface RecordSink {
 
 /** Applies records in order. Throws a RangeError if the bytes end within one. */
 export function applyRecords(bytes: Buffer, sink: RecordSink): void {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const keyStart = at + recordHeaderBytes;
     const keyEnd = keyStart + bytes.readUInt32BE(at + 1);
     const valueEnd = keyEnd + bytes.readUInt32BE(at + 5);

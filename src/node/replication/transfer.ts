@@ -141,7 +141,7 @@ async function runSync(options: TransferOptions): Promise<void> {
 }
 
 async function sendAll(store: PartitionStore, snapshot: Snapshot): Promise<void> {
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     const { image, next } = store.image(cursor, chunkBytes, snapshot.space);
     await snapshot.image(image);
     cursor = next;
@@ -156,7 +156,7 @@ async function sendChanged(
   keys: readonly Buffer[],
 ): Promise<void> {
   for (const key of keys) if (snapshot.entry(store, key)) await snapshot.records();
-  for (let cursor = 0; cursor < cursorEnd; ) {
+  for (let cursor = 0; cursor < cursorEnd;) {
     const changed: Buffer[] = [];
     cursor = store.changedAfter(lsn, cursor, changedAtOnce, (key) => changed.push(Buffer.from(key)));
     for (const key of changed) if (snapshot.entry(store, key)) await snapshot.records();

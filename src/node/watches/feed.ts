@@ -101,7 +101,7 @@ export class WatchFeed {
 
   #page(): Change[] {
     const page: Change[] = [];
-    for (let sizeBytes = 0; sizeBytes < feedSizeBytesMax && page.length < this.#changes.length; ) {
+    for (let sizeBytes = 0; sizeBytes < feedSizeBytesMax && page.length < this.#changes.length;) {
       const { change } = this.#changes.at(page.length)!;
       page.push(change);
       sizeBytes += changeSizeBytes(change);

@@ -238,7 +238,7 @@ export class Watcher {
 
   /** Passes received changes on, in the order of each partition's owners. */
   #merge(): void {
-    for (let hasProgressed = true; hasProgressed; ) {
+    for (let hasProgressed = true; hasProgressed;) {
       hasProgressed = false;
       for (const source of [...this.#ending, ...this.#sources.values()]) {
         while (this.#passOn(source)) hasProgressed = true;

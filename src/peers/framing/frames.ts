@@ -195,7 +195,7 @@ export class FrameDecoder {
    */
   push(chunk: Buffer, shouldYield: (type: FrameType) => boolean = never): number {
     const end = chunk.length;
-    for (let at = 0; at < end && !this.#stopped; ) {
+    for (let at = 0; at < end && !this.#stopped;) {
       if (this.#partBytes > 0) at = this.#fill(chunk, at);
       else if (this.#have > 0 || end - at < headerBytes) at = this.#collect(chunk, at);
       else {

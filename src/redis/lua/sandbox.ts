@@ -47,7 +47,7 @@ function readChunks(lua: Lua): Buffer {
   const { api, state } = lua;
   api.luaL_checktype(state, 1, LuaType.function);
   const source = new StringBuilder();
-  for (let before = -1; source.length > before; ) {
+  for (let before = -1; source.length > before;) {
     before = source.length;
     lua.reserve();
     lua.pushCopy(1);

@@ -212,7 +212,7 @@ export class PeerOutbox {
   #takeCounts(): TopicCount[] {
     const counts: TopicCount[] = [];
     const changed = this.#changed.values();
-    for (let sizeBytes = 0; sizeBytes < batchBytesMax && counts.length < countsPerBatchMax; ) {
+    for (let sizeBytes = 0; sizeBytes < batchBytesMax && counts.length < countsPerBatchMax;) {
       const key = this.#nextOfSnapshot() ?? this.#nextChange(changed);
       if (key === undefined) break;
       counts.push([key, this.#options.announcements.countOf(key)]);

@@ -18,7 +18,7 @@ export class PatternMatcher {
     let at = 0;
     let afterStar = mismatch;
     let starEnd = 0;
-    for (let i = 0; i < channel.length; ) {
+    for (let i = 0; i < channel.length;) {
       if (++this.work > workMax) return this.#matchesCompiled(pattern, channel);
       if (pattern[at] === "*") {
         if (++at === pattern.length) return true;

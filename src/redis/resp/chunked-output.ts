@@ -45,7 +45,7 @@ export class ChunkedOutput {
     const socket = this.#socket;
     socket.cork();
     let count = 0;
-    for (let leftBytes = chunkBytes; leftBytes > 0 && count < this.#queue.length; ) {
+    for (let leftBytes = chunkBytes; leftBytes > 0 && count < this.#queue.length;) {
       const next = this.#queue[count]!;
       const part = next.bytes.subarray(0, leftBytes);
       next.bytes = next.bytes.subarray(part.length);

@@ -392,7 +392,7 @@ export class RequestParser {
     // Fast path for nearly all lengths: up to nine digits without a leading zero.
     const first = at < end ? buffer[at]! - 0x30 : -1;
     if (first >= 0 && first <= 9) {
-      for (let digit = first; digit >= 0 && digit <= 9 && at - from < 10; ) {
+      for (let digit = first; digit >= 0 && digit <= 9 && at - from < 10;) {
         value = value * 10 + digit;
         digit = ++at < end ? buffer[at]! - 0x30 : -1;
       }

@@ -121,7 +121,7 @@ export class Ticks {
       for (const late of batch.run()) behind = (behind ?? new Set()).add(late);
     };
     for (const connection of connections) {
-      for (let batches = 0; this.#offer(connection, batch); ) {
+      for (let batches = 0; this.#offer(connection, batch);) {
         run();
         if (++batches < batchesMax) continue;
         behind = (behind ?? new Set()).add(connection);

@@ -76,7 +76,7 @@ export class OwnerChanges {
 
   async #run(): Promise<void> {
     const { decided, log, runtime, mapStore } = this.#options;
-    for (let requests = 0; !this.#stopped && this.#nextMap(mapStore.map) !== undefined; ) {
+    for (let requests = 0; !this.#stopped && this.#nextMap(mapStore.map) !== undefined;) {
       this.#publishingSinceMs = runtime.monotonicMs();
       try {
         if (requests < requestsMax && (await this.#publishViaCoordinator())) requests++;

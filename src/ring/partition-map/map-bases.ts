@@ -141,7 +141,7 @@ export class MapBases {
 
   async #fetch(name: MapName, revision: number): Promise<PartitionMap | undefined> {
     let retries = 0;
-    for (let fetches = 0; fetches < fetchesMax && !this.#closed; ) {
+    for (let fetches = 0; fetches < fetchesMax && !this.#closed;) {
       try {
         const entry = await this.#bucket.get(keyFor(name));
         const map = entry && tryDecodeMap(entry.value);

@@ -33,7 +33,7 @@ export function giveAlongChains(
       if (chain === undefined) break;
       surplus[giver]!--;
       surplus[chain.receiver]!++;
-      for (let to = chain.receiver; to !== giver; ) {
+      for (let to = chain.receiver; to !== giver;) {
         const partition = chain.receives.get(to)!;
         const from = target[partition]!;
         target[partition] = to;

@@ -400,7 +400,7 @@ class Placement {
   /** Applies the exchanges, from the end of the chain. Undoes them and returns false if they conflict. */
   #applyExchanges(start: number, to: number, hosted: Hosted): boolean {
     const before: { partition: number; wanted: readonly number[]; to: number }[] = [];
-    for (let i = to; i !== start; ) {
+    for (let i = to; i !== start;) {
       const from = this.#from[i]!;
       const partition = this.#at[i]!;
       const wanted = this.wanted[partition]!;

@@ -117,7 +117,7 @@ export class StoreCopyCheck {
     const { mapStore, membership, runtime } = this.#options;
     const hasRenewed = watchRenewals(membership.view, members);
     const expiresAtMs = runtime.monotonicMs() + membership.longestLeaseMs * (1 + clockDriftMax);
-    for (let roundsLeft = 1; !this.#hasPassed && !this.#isStopped && !hasRenewed(); ) {
+    for (let roundsLeft = 1; !this.#hasPassed && !this.#isStopped && !hasRenewed();) {
       const hasExpired = runtime.monotonicMs() >= expiresAtMs;
       const leased = await this.#findLeased(members);
       roundsLeft = leased === undefined ? roundsLeft - 1 : unansweredMax;

@@ -82,7 +82,7 @@ function readSlowly(port: number, request: Buffer, reply: Buffer, count: number)
     const socket = connect(port, "127.0.0.1");
     let received = 0;
     socket.on("data", (chunk: Buffer) => {
-      for (let at = 0; at < chunk.length; ) {
+      for (let at = 0; at < chunk.length;) {
         const from = (received + at) % reply.length;
         const to = Math.min(from + chunk.length - at, reply.length);
         if (!reply.subarray(from, to).equals(chunk.subarray(at, at + to - from))) {

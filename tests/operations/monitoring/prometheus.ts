@@ -93,7 +93,7 @@ export class Prometheus {
       rmSync(folder, { recursive: true, force: true });
     };
     const url = `http://127.0.0.1:${port}`;
-    for (const giveUpAt = performance.now() + readyMsMax; ; ) {
+    for (const giveUpAt = performance.now() + readyMsMax; ;) {
       const ready = await fetch(`${url}/-/ready`).then(
         ({ ok }) => ok,
         () => false,

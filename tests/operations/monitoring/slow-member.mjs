@@ -10,7 +10,7 @@ setInterval(() => cache.set(`key:${writes++ % 100}`, writes).catch(() => {}), 10
 console.log("ready");
 
 function spin() {
-  for (const endAtMs = performance.now() + 5; performance.now() < endAtMs; );
+  for (const endAtMs = performance.now() + 5; performance.now() < endAtMs;);
   setImmediate(spin);
 }
 

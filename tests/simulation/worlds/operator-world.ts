@@ -286,7 +286,7 @@ export class OperatorWorld {
       for (const id of ids) if (!this.#cluster.nodes.some((node) => node.id === id)) this.#cluster.start(id);
       const isRefused = (): boolean =>
         this.#refusals.length > new Set(this.#refusals.map(({ id }) => id)).size;
-      for (const untilMs = this.sim.nowMs + settleMsMax; this.sim.nowMs < untilMs && !isRefused(); ) {
+      for (const untilMs = this.sim.nowMs + settleMsMax; this.sim.nowMs < untilMs && !isRefused();) {
         await this.#wait(200, 200);
         if (this.#isSettled()) return;
       }

@@ -107,7 +107,7 @@ export class OrderWorld {
     };
     const failed = (error: unknown): unknown => this.#violations.push(`client-error: ${name}: ${error}`);
     const calls: Promise<unknown>[] = [];
-    for (const endMs = this.sim.nowMs + roundMs; this.sim.nowMs < endMs; ) {
+    for (const endMs = this.sim.nowMs + roundMs; this.sim.nowMs < endMs;) {
       const act = random.pick([read, read, read, write, write, write, invalidate]);
       calls.push(act(random.pick(keys)).catch(failed));
       if (random.chance(0.5)) await sleep(node.process.runtime, random.pick([1, 1, 3, 20]));

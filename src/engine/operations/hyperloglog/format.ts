@@ -102,7 +102,7 @@ function encodeSparse(registers: Registers): Buffer | undefined {
   const sketch = Buffer.allocUnsafe(sparseBytesMax + 2);
   const words = new Int32Array(registers.buffer, registers.byteOffset, registerCount / 4);
   let at = headerBytes;
-  for (let index = 0; index < registerCount; ) {
+  for (let index = 0; index < registerCount;) {
     const rank = registers[index]!;
     const length = runEnd(registers, words, index) - index;
     index += length;

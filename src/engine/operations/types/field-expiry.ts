@@ -105,7 +105,7 @@ const nearestExpiries: Execute = (space, { keys }) => {
   if (ref === 0 || !isTimed(access.flagsOf(ref))) return [noExpiry, noExpiry];
   let agoMs = Number.POSITIVE_INFINITY;
   let leftMs = Number.POSITIVE_INFINITY;
-  for (const all = fieldsOf(spanOf(space.peek(keys[0]!)!.stored)); all.next(); ) {
+  for (const all = fieldsOf(spanOf(space.peek(keys[0]!)!.stored)); all.next();) {
     if (all.isExpired(space.nowMs)) agoMs = Math.min(agoMs, Math.floor(space.nowMs - all.expiresAtMs));
     else if (all.expiresAtMs !== 0) leftMs = Math.min(leftMs, Math.ceil(all.expiresAtMs - space.nowMs));
   }

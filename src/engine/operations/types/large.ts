@@ -152,7 +152,7 @@ export class Large {
       let sizeBytes = this.#bytesIn(number) + packedBytesOf(some);
       if (sizeBytes <= valueSizeBytesMax) return;
       const replaced = new Names(some, this.space.store.seed, step);
-      for (const all = this.#all(number); replaced.next(all) >= 0; ) sizeBytes -= all.end - all.from;
+      for (const all = this.#all(number); replaced.next(all) >= 0;) sizeBytes -= all.end - all.from;
       hasRoom &&= sizeBytes <= valueSizeBytesMax;
     });
     return hasRoom;
@@ -277,7 +277,7 @@ export class Large {
   #resize(comingBytes = 0): void {
     const { head } = this;
     const wanted = fragmentsWanted({ count: head.count, sizeBytes: head.sizeBytes + comingBytes });
-    for (let leftBytes = resizedBytesMax; leftBytes > 0; ) {
+    for (let leftBytes = resizedBytesMax; leftBytes > 0;) {
       const { addedBytes } = this.space;
       if (head.fragments < wanted) this.#split();
       else if (head.fragments > 4 * wanted && this.#mayJoin()) this.#join();

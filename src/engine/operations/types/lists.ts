@@ -88,7 +88,7 @@ class List {
       const first = isReverse ? this.count - end : seen;
       const page = new PackedCursor(Type.list, this.slice(first, first + end - seen));
       const ranks: number[] = [];
-      for (let rank = first + page.skip(end, value.length); page.next(); ) {
+      for (let rank = first + page.skip(end, value.length); page.next();) {
         if (spanEquals(value, page.bytes, page.nameFrom, page.nameTo)) ranks.push(rank);
         rank += 1 + page.skip(end, value.length);
       }

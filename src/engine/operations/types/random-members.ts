@@ -57,7 +57,7 @@ export function drawFrom(large: Large, count: number, seed: number): Span | Fail
   const next = seededRandom(seed);
   const names = new Set<string>();
   const parts: Uint8Array[] = [];
-  for (let sizeBytes = 0; parts.length < Math.abs(count); ) {
+  for (let sizeBytes = 0; parts.length < Math.abs(count);) {
     const near = large.near(next(hashes));
     const offsets = offsetsOf(type, near);
     if (offsets.length === 1) continue;

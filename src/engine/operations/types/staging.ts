@@ -36,7 +36,7 @@ const adders: Readonly<Record<number, Execute>> = {
 /** The operation that adds packed members to a collection, or appends them to a list. */
 export function additionOf(key: Buffer, type: number, page: Span): Operation {
   const values: Span[] = [];
-  for (const all = new PackedCursor(type, page); all.next(); ) {
+  for (const all = new PackedCursor(type, page); all.next();) {
     values.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
     if (type === Type.hash) values.push(new Span().of(all.bytes, all.valueFrom, all.end));
     else if (type === Type.sortedSet) values.push(new Span().of(all.bytes, all.from, all.from + scoreBytes));

@@ -63,7 +63,7 @@ function hello(call: Call): void {
   }
   let credentials: readonly [Buffer, Buffer] | undefined;
   let name: string | undefined;
-  for (let i = 2; i < args.length; ) {
+  for (let i = 2; i < args.length;) {
     const option = args[i]!.toString("latin1");
     if (/^auth$/i.test(option) && i + 2 < args.length) {
       credentials = [args[i + 1]!, args[i + 2]!];

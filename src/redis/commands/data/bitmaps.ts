@@ -81,7 +81,7 @@ function accessOf(
 function accessesOf(args: readonly Buffer[]): FieldAccess[] | string {
   const accesses: FieldAccess[] = [];
   let overflow: number | undefined = Overflow.wrap;
-  for (let i = 2; i < args.length; ) {
+  for (let i = 2; i < args.length;) {
     const word = wordOf(args[i++]);
     if (word === "OVERFLOW" && i < args.length) {
       overflow = overflows[wordOf(args[i++])];

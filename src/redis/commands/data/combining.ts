@@ -77,7 +77,7 @@ function writeHeader(out: ReplyWriter, request: Combining, count: number): void 
 function writePage(out: ReplyWriter, request: Combining, page: Span): void {
   const type = resultTypeOf(request);
   const { withScores = false } = request;
-  for (const all = new PackedCursor(type, type === Type.set ? inRedisOrder(page) : page); all.next(); ) {
+  for (const all = new PackedCursor(type, type === Type.set ? inRedisOrder(page) : page); all.next();) {
     if (withScores && out.protocol === 3) out.array(2);
     writeMember(out, all, type, withScores ? "both" : "name");
   }

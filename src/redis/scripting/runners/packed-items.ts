@@ -18,7 +18,7 @@ export function pack(items: readonly Span[]): ArrayBuffer {
 /** The items are views of the argument. */
 export function unpack(view: Buffer): Buffer[] {
   const items: Buffer[] = [];
-  for (let at = 0; at < view.length; ) {
+  for (let at = 0; at < view.length;) {
     const from = at + lengthBytes;
     at = from + view.readUInt32LE(at);
     items.push(view.subarray(from, at));

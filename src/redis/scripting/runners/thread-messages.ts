@@ -62,7 +62,7 @@ export function encodeCommands(commands: readonly ScriptCommand[]): ArrayBuffer 
 export function decodeCommands(encoded: ArrayBuffer): ScriptCommand[] {
   const items = unpack(Buffer.from(encoded));
   const commands: ScriptCommand[] = [];
-  for (let i = 0; i < items.length; ) {
+  for (let i = 0; i < items.length;) {
     const header = items[i++]!;
     const args = items.slice(i, i + header.readUInt32LE(2));
     commands.push({ args, protocol: header[0] as Protocol, need: header[1] as Need });

@@ -136,7 +136,7 @@ function* probe({ key, type }: Input, members: readonly Member[]): Steps<(number
 
 function membersOf({ type, weight }: Input, page: Span): Member[] {
   const members: Member[] = [];
-  for (const all = new PackedCursor(type, page); all.next(); ) {
+  for (const all = new PackedCursor(type, page); all.next();) {
     const name = new Span().of(all.bytes, all.nameFrom, all.nameTo);
     members.push({ name, score: weighted(type === Type.set ? 1 : all.score, weight) });
   }

@@ -19,7 +19,7 @@ export function hashColumn(column: Column): Chunking {
       const pages: Span[] = [];
       // The empty column takes a byte for each field.
       let leftBytes = answerBytesMax + count;
-      for (let cursor = 0; ; ) {
+      for (let cursor = 0; ;) {
         const scan = operation(Code.scanMembers, [key], {
           flags: Type.hash,
           cursor,

@@ -68,7 +68,7 @@ export class MemberTable {
     let from = new Uint32Array(count).map((_, i) => i);
     let to = new Uint32Array(count);
     for (let width = 1; width < count; width *= 2) {
-      for (let at = 0; at < count; ) {
+      for (let at = 0; at < count;) {
         const middle = Math.min(at + width, count);
         const end = Math.min(middle + width, count);
         for (let left = at, right = middle; at < end; at++) {
@@ -85,7 +85,7 @@ export class MemberTable {
   /** Packed as a set or a sorted set. */
   *pages(type: number): Generator<Span> {
     const [page, name] = [new Edit(), new Span()];
-    for (let at = 0; at < this.count; ) {
+    for (let at = 0; at < this.count;) {
       page.size = 0;
       for (const end = Math.min(at + pageMembers, this.count); at < end && page.size < pageBytes; at++) {
         const i = this.#order?.[at] ?? at;

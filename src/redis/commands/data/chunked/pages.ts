@@ -76,14 +76,14 @@ export function* eachPage(source: Collection, count: number, visit: Visit): Step
   }
   if (count === 0) return;
   if (type === Type.list || type === Type.sortedSet) {
-    for (const pager = new Pager(count); !pager.isDone; ) {
+    for (const pager = new Pager(count); !pager.isDone;) {
       const members = yield* pager.next<Span>(function* (wanted) {
         return yield byRankOf(key, type, pager.offset, pager.offset + wanted - 1);
       });
       if (!(yield* visitAll(members))) return;
     }
   } else {
-    for (let cursor = 0; ; ) {
+    for (let cursor = 0; ;) {
       const scan = operation(Code.scanMembers, [key], {
         flags: type,
         cursor,

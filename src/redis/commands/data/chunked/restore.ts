@@ -48,7 +48,7 @@ function* isWellFormed(call: Call, type: number, body: Span): Steps<boolean> {
   const isInOrder = orderCheck(type);
   try {
     for (const page of pagesOf(type, body)) {
-      for (const all = new PackedCursor(type, page); type !== Type.list && all.next(); ) {
+      for (const all = new PackedCursor(type, page); type !== Type.list && all.next();) {
         const name = new Span().of(all.bytes, all.nameFrom, all.nameTo);
         if (seen.indexOf(name) >= 0 || !isInOrder(all, name)) return false;
         seen.add(name, 0);

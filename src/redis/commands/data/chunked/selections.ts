@@ -22,7 +22,7 @@ function sizeOf({ keys }: Operation, type: number): Steps<number> {
 /** Gets `total` members in several parts. */
 function* collect(total: number, attempt: (count: number, offset: number) => Steps<Result>): Steps<Span[]> {
   const parts: Span[] = [];
-  for (const pager = new Pager(total); !pager.isDone; ) {
+  for (const pager = new Pager(total); !pager.isDone;) {
     const members = yield* pager.next<Span>((count) => attempt(count, pager.offset));
     yield { holdBytes: members.length };
     parts.push(members);
@@ -107,7 +107,7 @@ export const listRemovals: Chunking = {
     const given = remove.numbers[At.listRemove.count]!;
     const total = Math.abs(given) || Number.POSITIVE_INFINITY;
     const writer = new ChunkWriter();
-    for (let removed = 0; ; ) {
+    for (let removed = 0; ;) {
       const count = Math.min(total - removed, pageMembers);
       const numbers = remove.numbers.with(At.listRemove.count, given < 0 ? -count : count);
       const found = yield* checked<number>(yield* writer.write({ ...remove, numbers }));
@@ -157,7 +157,7 @@ export const rangeRemovals: Chunking = {
     const { total, part } = yield* rangeOf(remove);
     const writer = new ChunkWriter();
     let removed = 0;
-    for (const pager = new Pager(total); !pager.isDone; ) {
+    for (const pager = new Pager(total); !pager.isDone;) {
       removed += yield* pager.next<number>((count) => writer.write(part(count, 0)));
     }
     return removed;
