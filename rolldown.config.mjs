@@ -158,7 +158,7 @@ const command = defineConfig({
 });
 
 /**
- * For loaders whose `require` cannot load ES modules: Jest, and Node before 20.19 and 22.12. The `module-sync` and
+ * For loaders whose `require` cannot load ES modules, such as Jest. The `module-sync` and
  * `module` export conditions give all others the ESM build, so that they load one copy.
  */
 const commonjs = defineConfig({

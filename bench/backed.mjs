@@ -45,7 +45,7 @@ export async function run(plan) {
   }
 }
 
-/** @type {(table: string, postgres: import("./support/postgres.mjs").PostgresServer, coordination: string) => Promise<object>} */
+/** @type {(table: string, postgres: import("../tests/support/servers/postgres.ts").PostgresServer, coordination: string) => Promise<object>} */
 async function startSubject(table, postgres, coordination) {
   await postgres.sql(`CREATE TABLE ${table} (id text PRIMARY KEY, n int NOT NULL, version numeric NOT NULL);
     INSERT INTO ${table} SELECT i, 0, 0 FROM generate_series(0, ${keyCount - 1}) i;

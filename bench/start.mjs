@@ -17,9 +17,7 @@ import { freePort, startNats, startProgram, startServer } from "./support/proces
 import { step } from "./support/progress.mjs";
 import { settled } from "./support/settle.mjs";
 
-const [major, minor] = process.versions.node.split(".").map(Number);
-/** Node.js has had a compile cache since 22.8. */
-const startMsMax = major > 22 || (major === 22 && minor >= 8) ? 300 : 400;
+const startMsMax = 300;
 const joinMsMax = 500;
 const idlePercentMax = 0.3;
 const idleSeconds = 30;

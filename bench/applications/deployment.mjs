@@ -10,7 +10,7 @@ import { statusSettled } from "../support/settle.mjs";
 /**
  * @typedef {(stop: () => unknown) => void} Defer
  * @typedef {ReturnType<typeof startWorker> & { port: number }} Worker
- * @typedef {import("../support/postgres.mjs").PostgresServer} PostgresServer
+ * @typedef {import("../../tests/support/servers/postgres.ts").PostgresServer} PostgresServer
  * @typedef {Awaited<ReturnType<typeof deploy>>} Deployment
  */
 

@@ -4,16 +4,15 @@ import { createHash } from "node:crypto";
 import { copyFileSync, existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { installProject } from "../../tests/support/upstream.ts";
 import { startPostgres } from "../support/postgres.mjs";
 import { say } from "../support/progress.mjs";
-import { importTestSupport } from "../support/test-support.mjs";
 
 /** The number of products or posts. Their IDs start at 1. */
 export const itemCount = 1_000;
 
 /** @type {(name: string) => Promise<{ program: string, dump: string }>} `name` is a folder beside this file. */
 export async function install(name) {
-  const { installProject } = await importTestSupport("upstream");
   // npm's summary would go to stdout, which is reserved for results.
   const folder = installProject(`bench/applications/${name}`, `bench-${name}`, [
     "--ignore-scripts",
@@ -44,7 +43,7 @@ async function seed(folder, dump) {
   }
 }
 
-/** @type {(postgres: import("../support/postgres.mjs").PostgresServer, dump: string) => Promise<void>} */
+/** @type {(postgres: import("../../tests/support/servers/postgres.ts").PostgresServer, dump: string) => Promise<void>} */
 export async function restore(postgres, dump) {
   // The server's user may have no access to the checkout.
   copyFileSync(dump, join(postgres.folder, "seed.dump"));

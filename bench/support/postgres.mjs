@@ -4,15 +4,12 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { PostgresServer } from "../../tests/support/servers/postgres.ts";
 import { sum } from "./compare.mjs";
 import { cpuMicrosOf, threadMicrosOf } from "./cpu.mjs";
-import { importTestSupport } from "./test-support.mjs";
-
-/** @typedef {import("../../tests/support/servers/postgres.ts").PostgresServer} PostgresServer */
 
 /** @type {(settings?: string[]) => Promise<PostgresServer>} `settings` are lines of postgresql.conf. */
-export async function startPostgres(settings = []) {
-  const { PostgresServer } = await importTestSupport("servers/postgres");
+export function startPostgres(settings = []) {
   return PostgresServer.start({ settings: ["fsync = on", ...settings] });
 }
 

@@ -38,13 +38,7 @@ export const startCases = {
 export async function startCpuMs(argsOf, folder, temporaryFolder) {
   const store = mkdtempSync(join(tmpdir(), "ringcache-bench-"));
   const child = spawn(process.execPath, argsOf(join(folder, "dist"), store), {
-    // Node 20 would parse extra certificates at startup.
-    env: {
-      ...process.env,
-      NODE_EXTRA_CA_CERTS: undefined,
-      NODE_COMPILE_CACHE: undefined,
-      TMPDIR: temporaryFolder,
-    },
+    env: { ...process.env, NODE_COMPILE_CACHE: undefined, TMPDIR: temporaryFolder },
     stdio: ["pipe", "pipe", "inherit"],
   });
   const exited = once(child, "exit");

@@ -28,9 +28,9 @@ export function enterNamespace() {
   }
   const unshare = ["unshare", "--map-root-user", "--net"];
   const probe = spawnSync("env", [...unshare, "sh", "-ec", "ip tuntap add mode tun; ss -V; python3 -V"]);
-  if (probe.status !== 0 || process.execve === undefined)
+  if (probe.status !== 0)
     throw new Error(
-      `--delay needs Node 22.15 or newer, Linux with user namespaces and TUN, iproute2 and python3. ${probe.stderr ?? ""}`,
+      `--delay needs Linux with user namespaces and TUN, iproute2 and python3. ${probe.stderr ?? ""}`,
     );
   process.execve(
     "/usr/bin/env",

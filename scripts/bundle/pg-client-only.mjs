@@ -1,7 +1,7 @@
 // @ts-check
 /**
  * Reduces `pg` to its JavaScript client. The rest refers to optional packages (`pg-native`, `pg-cloudflare`), which an
- * application's bundler would try to resolve, and its test for Cloudflare's runtime makes Node 20 load `fetch`.
+ * application's bundler would try to resolve.
  */
 
 /** @type {Record<string, string>} */

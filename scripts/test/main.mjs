@@ -22,12 +22,6 @@ const [isListing, isRecording] = ownFlags.map((flag) => process.argv.includes(fl
 const artefacts = join(root, ".artefacts");
 
 /**
- * Node.js 20 parses extra CA certificates at startup, which can take 200 ms, and the tests start thousands of
- * processes. Only downloads need the certificates: see `tests/support/download-env.ts`.
- */
-const { NODE_EXTRA_CA_CERTS: extraCertificates, ...inheritedEnv } = process.env;
-
-/**
  * @param {string} heading
  * @param {string[]} args A script and its arguments.
  * @param {{ env?: NodeJS.ProcessEnv, background?: boolean }} [options] `background`: at the lowest CPU priority.
@@ -38,7 +32,7 @@ async function run(heading, args, { env, background } = {}) {
   const child = spawn(process.execPath, args, {
     cwd: root,
     stdio: "inherit",
-    env: { ...inheritedEnv, TEST_DOWNLOAD_CA_CERTS: extraCertificates, ...env },
+    env: { ...process.env, ...env },
   });
   if (background && child.pid !== undefined) setPriority(child.pid, constants.priority.PRIORITY_LOW);
   const [code] = await once(child, "exit");

@@ -4,13 +4,6 @@
  */
 import { unpaddedBytesOf } from "./transit-buffer.ts";
 
-/**
- * Transferring a buffer to a closed port frees it (HTML standard, message ports). Node 20 lacks
- * `ArrayBuffer.prototype.transfer`.
- */
-const { port1: nowhere } = new MessageChannel();
-nowhere.close();
-
 /** Smaller buffers aren't worth the microsecond that freeing takes. */
 const freedBytesMin = 64 * 1024;
 
@@ -19,7 +12,7 @@ const freedBytesMin = 64 * 1024;
  * own its memory, as one from `Buffer.allocUnsafeSlow` does.
  */
 export function freeBuffer(bytes: Buffer): void {
-  if (bytes.length >= freedBytesMin) nowhere.postMessage(undefined, [bytes.buffer as ArrayBuffer]);
+  if (bytes.length >= freedBytesMin) (bytes.buffer as ArrayBuffer).transfer(0);
 }
 
 /** Whether the buffer is worth freeing and spans its whole `ArrayBuffer`, apart from a header of up to 16 bytes. */

@@ -7,6 +7,6 @@ const atStart = new AsyncResource(type).emitDestroy();
 
 /** Runs `work` in the async context in which this module was loaded. */
 export function inNeutralContext<T>(work: () => T): T {
-  // Before Node 24, `enterWith` changes the current resource, so each call needs its own.
+  // With `--no-async-context-frame`, `enterWith` changes the current resource, so each call needs its own.
   return atStart.runInAsyncScope(() => new AsyncResource(type)).runInAsyncScope(work);
 }

@@ -15,7 +15,7 @@ export interface Limits {
   has(scope: string, path?: string): boolean;
 }
 
-const enablesPermissions = /^--(experimental-)?permission(-audit)?$/;
+const enablesPermissions = /^--permission(-audit)?$/;
 const debugsTls = /^--(tls-keylog|trace-tls)$/;
 const takesValue = /^--(allow-fs-read|allow-fs-write|tls-keylog)$/;
 /** The permissions that a node uses. */
@@ -34,10 +34,7 @@ const ownLimits: Limits | undefined = hasPermissionLimits
 
 /** For a thread that uses neither files nor the network. */
 export function isolatedThreadFlags(): ThreadFlags {
-  const env = { NODE_NO_WARNINGS: "1" };
-  if (!hasPermissionLimits) return { execArgv: [], env };
-  const isStable = process.allowedNodeEnvironmentFlags.has("--permission");
-  return { execArgv: [isStable ? "--permission" : "--experimental-permission"], env };
+  return { execArgv: hasPermissionLimits ? ["--permission"] : [], env: { NODE_NO_WARNINGS: "1" } };
 }
 
 /** For a thread with the process's permissions. Throws if they can't be reproduced. */

@@ -1,6 +1,6 @@
 /**
  * Loads the command's CommonJS chunks, and keeps their V8 bytecode on disk for the next start. Node's own compile cache
- * needs Node 22.8, and omits the functions that V8 compiles at their first call. This one is written after they have run.
+ * omits the functions that V8 compiles at their first call. This one is written after they have run.
  *
  * The cache is optional: a file that is missing, damaged, outdated or unwritable only makes a start slower.
  */

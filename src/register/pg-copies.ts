@@ -19,7 +19,7 @@ export class PgCopies {
   readonly #prototypes = new WeakSet<PgClient>();
   readonly #modules = createRequire(process.execPath).cache;
 
-  /** `pg` is CommonJS, so it calls `module.require` also if it is imported. Loader hooks would need a thread on Node 20. */
+  /** `pg` is CommonJS, so it calls `module.require` also if it is imported. */
   constructor(gate: () => Gate, seen: SeenClients) {
     this.#gate = gate;
     this.#seen = seen;

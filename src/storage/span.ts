@@ -9,7 +9,7 @@ import type { HashSeed } from "./hash.ts";
 const loopCopyBytesMax = 40;
 const loopCompareBytesMax = 160;
 
-/** Since Node 22 it needs no temporary view. */
+/** Unlike `set`, it needs no temporary view. */
 const copy: Buffer["copy"] = Buffer.prototype.copy;
 
 export class Span {

@@ -3,7 +3,6 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { transformSync } from "esbuild";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { files, menu, textOf } from "../../site/pages.ts";
 import { freePort } from "../support/free-port.ts";
@@ -88,8 +87,7 @@ test.each(docExamples)("the example of %s has the results that it shows", (name,
     ${name === "sharedCache" ? "" : `const cache = sharedCache(${JSON.stringify(options)});`}
     ${name.startsWith("backed.") ? 'const backed = backedCache(cache, "empty", { load: () => new Map(), save() {} });' : ""}
     ${text.replace("./.ringcache", options.coordination).replace(result, 'deepStrictEqual($1, $2); console.log("equal");')}`;
-  // Older versions of Node.js lack `await using`.
-  writeFileSync(script, transformSync(program, { target: "node20" }).code);
+  writeFileSync(script, program);
   expect(run(script)).toEqual({ status: 0, output: "equal\n".repeat(text.split("//").length - 1) });
 });
 

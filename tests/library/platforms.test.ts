@@ -4,7 +4,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { createCache } from "../../src/index.ts";
-import { nodeBinary } from "../support/node-versions.ts";
 import { Program } from "../support/processes/node-process.ts";
 import { expectScriptToShare, sharedScripts } from "../support/processes/shared-script.ts";
 import { startNatsStore, type TestStore } from "../support/servers/test-store.ts";
@@ -41,19 +40,13 @@ async function outputOf(code: string): Promise<unknown> {
   return JSON.parse(program.stdout);
 }
 
-test.each(
-  [20, 22, 24, 26].flatMap((major) => [
-    { major, format: "esm", file: "script.mjs", ending: "an empty event loop" } as const,
-    { major, format: "cjs", file: "script.cjs", ending: "process.exit()" } as const,
-  ]),
-)(
-  "on Node.js $major, $file shares values and hands over after $ending",
-  { timeout: 600_000 },
-  async ({ major, format, file, ending }) => {
-    const command = [await nodeBinary(major), write(file, sharedScripts[format])];
-    await expectScriptToShare({ command, coordination: store.url, ending });
-  },
-);
+test.each([
+  { format: "esm", file: "script.mjs", ending: "an empty event loop" },
+  { format: "cjs", file: "script.cjs", ending: "process.exit()" },
+] as const)("$file shares values and hands over after $ending", async ({ format, file, ending }) => {
+  const command = [process.execPath, write(file, sharedScripts[format])];
+  await expectScriptToShare({ command, coordination: store.url, ending });
+});
 
 test.each([
   { kind: "external", noExternal: [], reloads: 20 },

@@ -335,15 +335,11 @@ describe("a script", () => {
   });
 
   test("that may not start threads serves Redis clients on its own event loop", async () => {
-    const flag = process.allowedNodeEnvironmentFlags.has("--permission")
-      ? "--permission"
-      : "--experimental-permission";
-    const network = process.allowedNodeEnvironmentFlags.has("--allow-net") ? "--allow-net" : "";
     const store = await newStore(nats);
     const code = `${useRedis("coordination").replace("for i = 1, 3e6 do end", "")} await cache.close();`;
     const { stdout, stderr } = await run(code, {
       coordination: store.url,
-      flags: `${flag} --allow-fs-read=* ${network}`,
+      flags: "--permission --allow-fs-read=* --allow-net",
     });
     expect([stdout, stderr.match(/could not start a thread/g)?.length]).toEqual(["2 2\n", 1]);
   });

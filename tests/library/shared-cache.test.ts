@@ -491,17 +491,13 @@ describe("a script", () => {
   });
 
   test("that may not start threads runs the node on its own event loop, with a warning", async () => {
-    const permission = process.allowedNodeEnvironmentFlags.has("--permission")
-      ? "--permission"
-      : "--experimental-permission";
-    const network = process.allowedNodeEnvironmentFlags.has("--allow-net") ? ["--allow-net"] : [];
     const store = await storeOf(nats);
     const { stdout, stderr } = await run(
       `const cache = sharedCache({ coordination: "${store.url}" });
       await cache.set("key", 1);
       console.log(JSON.stringify([await cache.get("key"), cache.peek("key")]));
       await cache.close();`,
-      [permission, "--allow-fs-read=*", ...network],
+      ["--permission", "--allow-fs-read=*", "--allow-net"],
     );
     expect(stdout).toBe("[1,1]\n");
     expect(stderr).toContain("could not start a thread");

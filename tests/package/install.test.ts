@@ -197,9 +197,8 @@ test("sharedCache works in Jest, with fake timers too, and leaves no open handle
 test("instanceof and Embedded work across import and require, with and without require(esm)", async () => {
   const copies = async (...flags: string[]): Promise<number> =>
     JSON.parse(await run(fromTarball, process.execPath, [...flags, "mixed.mjs"], { FORCE_COLOR: "0" }));
-  const canRequireEsm = process.features.require_module;
-  expect(await copies()).toBe(canRequireEsm ? 1 : 2);
-  if (canRequireEsm) expect(await copies("--no-experimental-require-module")).toBe(2);
+  expect(await copies()).toBe(1);
+  expect(await copies("--no-experimental-require-module")).toBe(2);
 });
 
 describe("a stack trace names the function, and the line in the installed package,", () => {
@@ -220,7 +219,7 @@ describe("a stack trace names the function, and the line in the installed packag
     { build: "ESM", flags: [], load: 'await import("ringcache")', chunks: /^chunks\// },
     {
       build: "CommonJS",
-      flags: process.features.require_module ? ["--no-experimental-require-module"] : [],
+      flags: ["--no-experimental-require-module"],
       load: 'require("ringcache")',
       chunks: /^commonjs\//,
     },

@@ -3,7 +3,6 @@ import { execFile } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { downloadEnv } from "../support/download-env.ts";
 
 export const root: string = fileURLToPath(new URL("../..", import.meta.url));
 const tools = join(root, ".artefacts", "install-tools");
@@ -19,7 +18,7 @@ export function run(
   return new Promise((resolve, reject) => {
     // A git hook's variables would point git at the checkout.
     const withoutGit = {
-      ...downloadEnv,
+      ...process.env,
       GIT_DIR: undefined,
       GIT_INDEX_FILE: undefined,
       GIT_WORK_TREE: undefined,

@@ -89,8 +89,7 @@ test("a value that the serializer would alter is returned as it is, uncached, wi
 
 test("a result of Object.groupBy, which has no prototype, is returned uncached with a warning", async () => {
   const { queries, warnings } = await installed();
-  // Node 20 lacks Object.groupBy.
-  const groups = Object.assign(Object.create(null), { tea: [{ id: 7 }] });
+  const groups = Object.groupBy([{ id: 7 }], () => "tea");
   for (let round = 0; round < 2; round++)
     expect(await queries.getOrSet("k", () => groups, options)).toBe(groups);
   expect(warnings).toEqual([expect.stringContaining("from an object without a prototype to Object")]);

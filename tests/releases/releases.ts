@@ -4,7 +4,6 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { About } from "../../src/config/release.ts";
-import { downloadEnv } from "../support/download-env.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
@@ -28,7 +27,6 @@ export function folderOf(commit: string): string {
   const script = join(root, "scripts", "revision.mjs");
   return execFileSync(process.execPath, [script, commit], {
     encoding: "utf8",
-    env: downloadEnv,
     stdio: "pipe",
   }).trim();
 }

@@ -11,13 +11,8 @@ export class SharedProcess extends Program {
   #calls = 0;
 
   /** `folder`: this checkout or the build of a release, so the child must keep its path. */
-  constructor(
-    options: Readonly<Record<string, unknown>>,
-    launcher?: readonly string[],
-    folder = checkout,
-    binary?: string,
-  ) {
-    super([JSON.stringify(options)], join(folder, "tests/support/shared-child.mjs"), launcher, binary);
+  constructor(options: Readonly<Record<string, unknown>>, launcher?: readonly string[], folder = checkout) {
+    super([JSON.stringify(options)], join(folder, "tests/support/shared-child.mjs"), launcher);
   }
 
   /** Executes the body of an asynchronous function that sees `cache`, `seen`, `block(ms)` and `say(message)`. */

@@ -4,7 +4,6 @@ import { cpSync, existsSync, readFileSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { downloadEnv } from "./download-env.ts";
 
 export const root: string = fileURLToPath(new URL("../..", import.meta.url));
 
@@ -21,12 +20,7 @@ export function installProject(source: string, name: string, flags: readonly str
     );
   });
   const quietly = ["--no-package-lock", "--no-audit", "--no-fund", "--loglevel", "error"];
-  if (!isInstalled)
-    execFileSync("npm", ["install", ...quietly, ...flags], {
-      cwd: folder,
-      env: downloadEnv,
-      stdio: "inherit",
-    });
+  if (!isInstalled) execFileSync("npm", ["install", ...quietly, ...flags], { cwd: folder, stdio: "inherit" });
   return folder;
 }
 

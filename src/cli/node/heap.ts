@@ -12,8 +12,6 @@ const megabyte = 1024 * 1024;
 const v8Version = Number.parseInt(process.versions.v8, 10);
 /** A later V8 may not have the options, and would print an error. */
 const testedV8Max = 14;
-/** The V8 version of Node.js 24. In earlier versions, a semi-space stops growing at 16 MB. */
-const largeSemiSpaceV8Min = 13;
 /** Somewhat less than 16 MB, because of page headers. */
 const semiSpaceBytesMax = 14 * megabyte;
 /** New buffers of this size make V8 start a collection (`kExternalAllocationSoftLimit`). */
@@ -66,8 +64,7 @@ export function limitGarbage(runtime: Runtime, budget: BufferBudget, memoryLimit
   );
   for (const admission of [budget.clients, budget.peers])
     admission.onFreed = (sizeBytes) => buffers.discarded(sizeBytes);
-  const limitYoung =
-    v8Version >= largeSemiSpaceV8Min && maySet(/--[\w-]*semi.space/) ? youngLimiter() : undefined;
+  const limitYoung = maySet(/--[\w-]*semi.space/) ? youngLimiter() : undefined;
   afterCollections(() => {
     buffers.collected();
     limitYoung?.();

@@ -25,21 +25,18 @@ export interface StopRequest {
  */
 export function listenForStop(runtime: Runtime, log: Log): StopRequest {
   let firstMs: number | undefined;
-  let request = (_by: string): void => {};
-  const requested = new Promise<string>((resolve) => {
-    request = resolve;
-    const onSignal = (name: NodeJS.Signals): void => {
-      const nowMs = runtime.monotonicMs();
-      if (firstMs === undefined) {
-        firstMs = nowMs;
-        resolve(name);
-      } else if (nowMs - firstMs > sameSignalMs) {
-        log.warn({ event: "killed", signal: name }, "stopped at once by a second signal");
-        process.exit(1);
-      }
-    };
-    for (const signal of ["SIGINT", "SIGTERM", "SIGQUIT"] as const) process.on(signal, onSignal);
-  });
+  const { promise: requested, resolve: request } = Promise.withResolvers<string>();
+  const onSignal = (name: NodeJS.Signals): void => {
+    const nowMs = runtime.monotonicMs();
+    if (firstMs === undefined) {
+      firstMs = nowMs;
+      request(name);
+    } else if (nowMs - firstMs > sameSignalMs) {
+      log.warn({ event: "killed", signal: name }, "stopped at once by a second signal");
+      process.exit(1);
+    }
+  };
+  for (const signal of ["SIGINT", "SIGTERM", "SIGQUIT"] as const) process.on(signal, onSignal);
   return { requested, request };
 }
 

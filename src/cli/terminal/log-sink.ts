@@ -171,8 +171,7 @@ function pause(ms: number): void {
 }
 
 function openFor(fd: 1 | 2): { readonly fd: number; readonly blocks: boolean } {
-  // After a plain `fstatSync` of a pipe, Node.js 20 stops resolving symlinks in imports, which breaks `--hooks` under pnpm.
-  if (fstatSync(fd, { bigint: true }).isFile()) return { fd, blocks: true };
+  if (fstatSync(fd).isFile()) return { fd, blocks: true };
   try {
     // Reopen the file: changing the mode of the inherited descriptor would affect every process that shares
     // the terminal or pipe.

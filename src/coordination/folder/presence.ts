@@ -12,8 +12,8 @@ import { removeQuietly, systemCodeOf } from "./files.ts";
 
 const listenRetryMs = 250;
 /**
- * The size of `sun_path`. Node 20 pads abstract socket names to this length and later versions don't, so only
- * a full-length name works between them.
+ * The size of `sun_path`. A node of 0.9.0 may run on Node 20, which pads abstract socket names to this length,
+ * so only a full-length name reaches it.
  */
 const abstractNameLength = 108;
 

@@ -185,13 +185,11 @@ export class PostgresPresence {
 
   #startProbe(name: string): Probe {
     const token = this.#newToken();
-    let resolve: (presence: Presence) => void = () => {};
+    const { promise: result, resolve } = Promise.withResolvers<Presence>();
     const probe: Probe = {
       name,
       token,
-      result: new Promise((settle) => {
-        resolve = settle;
-      }),
+      result,
       settle: (presence) => {
         this.#probes.delete(token);
         if (this.#unsent.get(name) === probe) this.#unsent.delete(name);

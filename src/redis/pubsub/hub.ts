@@ -93,10 +93,7 @@ export class Hub {
 
   /** For a publisher that counts now and publishes later: {@link withdraw} waits until the returned function is called. */
   holdSubscriptions(): () => void {
-    let release = (): void => {};
-    const hold = new Promise<void>((resolve) => {
-      release = resolve;
-    });
+    const { promise: hold, resolve: release } = Promise.withResolvers<void>();
     this.#holds.add(hold);
     return () => {
       this.#holds.delete(hold);

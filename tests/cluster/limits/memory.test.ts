@@ -11,7 +11,6 @@ import type { StatsReport } from "../../../src/reports/report.ts";
 import { Cluster as SimulatedCluster } from "../../simulation/cluster.ts";
 import { Simulation } from "../../simulation/fakes/sim-runtime.ts";
 import { CacheLoad, rssOf } from "../../support/clients/cache-load.ts";
-import { nodeBinary } from "../../support/node-versions.ts";
 import { Cluster, eventually, type NodeProcess, settled } from "../../support/processes/node-process.ts";
 import { type NatsServer, startNatsServer } from "../../support/servers/nats.ts";
 
@@ -426,10 +425,7 @@ test("the defaults of the server and the library follow the limit of a parent cg
 
 test("full nodes with values of up to 6 MB stay within the container size that the manual gives", async () => {
   const limit = 128;
-  const options = {
-    binary: await nodeBinary(24),
-    args: ["--max-memory", `${limit}mb`, "--redis", "127.0.0.1:0"],
-  };
+  const options = { args: ["--max-memory", `${limit}mb`, "--redis", "127.0.0.1:0"] };
   const nodes = await Promise.all(
     ["node-1", "node-2", "node-3"].map((id) => cluster.spawn(id, options).serving()),
   );

@@ -1,11 +1,10 @@
 /**
- * Clients and peers that read large replies slowly, on every supported Node.js version. Partial socket writes
+ * Clients and peers that read large replies slowly. Partial socket writes
  * must neither crash a node nor corrupt its output.
  */
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { nodeBinary } from "../../support/node-versions.ts";
 import { Cluster, type NodeProcess, settled } from "../../support/processes/node-process.ts";
 import { encode, RespConnection } from "../../support/redis/resp.ts";
 import { redisPort } from "../../support/redis/subject.ts";
@@ -22,27 +21,22 @@ beforeAll(async () => {
 });
 afterAll(() => nats?.stop());
 
-test.each([20, 22, 24, 26])(
-  "Node %i: slow readers of pipelined replies of 16 KB to 4 MB get every byte, for local and forwarded keys",
-  async (major) => {
-    const binary = await nodeBinary(major);
-    const cluster = new Cluster(nats.url, ["--platform", `node-${major}`, "--redis", "127.0.0.1:0"]);
-    try {
-      const nodes = ["node-1", "node-2"].map((id) => cluster.spawn(id, { binary }));
-      for (const node of nodes) await node.serving();
-      await settled(nodes);
-      const asked = nodes[0]!;
-      for (const size of [16 * kib, 200 * kib, kib * kib]) await Promise.all(await startReads(asked, size));
-      // Repeatedly pause the forwarding node while the other node's replies are in transit to it.
-      const reads = Promise.all(await startReads(asked, 4 * kib * kib));
-      await stopUntil(reads, asked);
-      for (const node of nodes) expect(node.isRunning).toBe(true);
-    } finally {
-      await cluster.end();
-    }
-  },
-  300_000,
-);
+test("slow readers of pipelined replies of 16 KB to 4 MB get every byte, for local and forwarded keys", async () => {
+  const cluster = new Cluster(nats.url, ["--redis", "127.0.0.1:0"]);
+  try {
+    const nodes = ["node-1", "node-2"].map((id) => cluster.spawn(id));
+    for (const node of nodes) await node.serving();
+    await settled(nodes);
+    const asked = nodes[0]!;
+    for (const size of [16 * kib, 200 * kib, kib * kib]) await Promise.all(await startReads(asked, size));
+    // Repeatedly pause the forwarding node while the other node's replies are in transit to it.
+    const reads = Promise.all(await startReads(asked, 4 * kib * kib));
+    await stopUntil(reads, asked);
+    for (const node of nodes) expect(node.isRunning).toBe(true);
+  } finally {
+    await cluster.end();
+  }
+}, 300_000);
 
 /** Pauses the node briefly, at least once, until `done` settles. Rejects if `done` does. */
 async function stopUntil(done: Promise<unknown>, node: NodeProcess): Promise<void> {

@@ -5,7 +5,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, type TestContext, test } from "vitest";
 import { lightLoad, onStage, pause, type Stage, type StageOptions } from "../../support/chaos/stage.ts";
-import { nodeBinary } from "../../support/node-versions.ts";
 import { Cluster, eventually, Program, settled } from "../../support/processes/node-process.ts";
 import { needsPrograms } from "../../support/requirements.ts";
 import { startFolderStore } from "../../support/servers/test-store.ts";
@@ -151,16 +150,13 @@ test("a node in another network namespace is refused while others run, and takes
   await cluster.spawn("b", { launcher }).serving();
 });
 
-test("nodes on different versions of Node.js find each other present", async () => {
-  const binary = await nodeBinary(24);
-  const nodes = await Promise.all([cluster.start("a"), cluster.spawn("b", { binary }).serving()]);
+test("recover finds the running nodes present", async () => {
+  const nodes = await Promise.all([cluster.start("a"), cluster.start("b")]);
   await settled(nodes);
   const args = ["recover", "--cluster", "0123456789abcdef", "--force", "--coordination", cluster.nats];
-  for (const node of [process.execPath, binary]) {
-    const command = cluster.add(new Program(args, undefined, [], node));
-    expect((await command.exited).code).toBe(1);
-    expect(command.stderr).toMatch(/Still running: (a, b|b, a)\./);
-  }
+  const command = cluster.add(new Program(args));
+  expect((await command.exited).code).toBe(1);
+  expect(command.stderr).toMatch(/Still running: (a, b|b, a)\./);
 });
 
 test("a folder of another user is refused", async (context) => {

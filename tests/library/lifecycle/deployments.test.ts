@@ -9,7 +9,6 @@ import { createCache } from "../../../src/index.ts";
 import { HttpClient } from "../../support/clients/http-client.ts";
 import { expectEntries, writeEntries } from "../../support/clients/numbered-entries.ts";
 import { freePort } from "../../support/free-port.ts";
-import { nodeBinary } from "../../support/node-versions.ts";
 import { fileOf, onceCached, ownNats, startApplication } from "../../support/processes/application.ts";
 import { recipe } from "../../support/recipes.ts";
 import { inlineCommand, Shell } from "../../support/runbook.ts";
@@ -133,7 +132,7 @@ test("a Nitro server that has had no request takes over the entries of the one i
     });`;
   writeFileSync(join(folder, "routes", "shared.js"), sharedRoute);
   // The build ends by itself, because it doesn't join.
-  await run(await nodeBinary(22), ["node_modules/nitropack/dist/cli/index.mjs", "build"], { cwd: folder });
+  await run(process.execPath, ["node_modules/nitropack/dist/cli/index.mjs", "build"], { cwd: folder });
 
   const start = async () =>
     startApplication(

@@ -8,7 +8,6 @@ import { build } from "esbuild";
 import { expect, onTestFinished, test } from "vitest";
 import { textOf } from "../../../site/pages.ts";
 import { freePort } from "../../support/free-port.ts";
-import { nodeBinary } from "../../support/node-versions.ts";
 import { installDevelopmentTools } from "../../support/processes/development-project.ts";
 import { blocksOf, filesOf } from "../../support/recipes.ts";
 import { installBuild, installProject } from "../../support/upstream.ts";
@@ -30,22 +29,15 @@ const countCalls = (...copies: string[]): string => `
   }
   console.log(queries.status().attached?.calls);`;
 
-test.for([20, 22, 24, 26])(
-  "on Node %i, either flag finds imported, required and aliased copies of pg",
-  async (major) => {
-    const { run } = projectOf(await empty(), {}, ormTools());
-    const code = `import imported from "pg";
+test("either flag finds imported, required and aliased copies of pg", async () => {
+  const { run } = projectOf(await empty(), {}, ormTools());
+  const code = `import imported from "pg";
     const require = process.getBuiltinModule("node:module").createRequire(import.meta.url);
     const { queries } = globalThis[Symbol.for("ringcache.postgres-register")];
     ${countCalls("imported", 'require("pg-8.11.3")', 'await import("pg-8.20.0")')}`;
-    for (const NODE_OPTIONS of [flag, flag.replace("import", "require")])
-      expect(await run(code, { NODE_OPTIONS }, await nodeBinary(major))).toEqual({
-        code: 0,
-        stdout: "3",
-        stderr: "",
-      });
-  },
-);
+  for (const NODE_OPTIONS of [flag, flag.replace("import", "require")])
+    expect(await run(code, { NODE_OPTIONS })).toEqual({ code: 0, stdout: "3", stderr: "" });
+});
 
 test("an import finds a pg that is already loaded, and pg 7 runs uncached after one warning", async () => {
   const { run } = projectOf(await empty(), {}, ormTools());
@@ -68,11 +60,7 @@ test("a server caches its queries although a loader hook provides its CommonJS s
     "loader.mjs": 'process.getBuiltinModule("node:module").register("./hooks.mjs", import.meta.url);',
     "app.cjs": withPool.replace('import pg from "pg"', 'const pg = require("pg")') + listen,
   });
-  const { program } = await serve(
-    "app.cjs",
-    { NODE_OPTIONS: `${flag} --import ./loader.mjs` },
-    await nodeBinary(20),
-  );
+  const { program } = await serve("app.cjs", { NODE_OPTIONS: `${flag} --import ./loader.mjs` });
   expect(program.stderr).toBe("");
 });
 

@@ -56,8 +56,8 @@ export function projectOf(
     return { code, stdout: program.stdout.trim(), stderr: program.stderr };
   };
   /** Resolves when the server answers from its cache. */
-  const serve = async (code = withPool + listen, variables?: Record<string, string>, binary?: string) => {
-    const program = start(code, variables, binary);
+  const serve = async (code = withPool + listen, variables?: Record<string, string>) => {
+    const program = start(code, variables);
     const url = `http://127.0.0.1:${await printed(program, /port (\d+)/)}`;
     await untilCached(shop, async () => Number(await (await fetch(url)).text()));
     return { program, url };

@@ -6,7 +6,6 @@ import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { downloadEnv } from "../../support/download-env.ts";
 import { runTool } from "../../support/requirements.ts";
 import { stringLiteralsIn } from "./string-literals.ts";
 
@@ -36,7 +35,7 @@ const downloaders = {
     await runTool(
       "npm",
       ["pack", "--prefer-offline", "--loglevel=error", "--pack-destination", cwd, release],
-      { cwd, env: downloadEnv },
+      { cwd },
     );
     await runTool("tar", ["-xzf", readdirSync(cwd)[0]!], { cwd });
   },

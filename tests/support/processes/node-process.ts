@@ -149,7 +149,6 @@ export interface NodeOptions {
   readonly args?: readonly string[];
   /** See {@link Program}. */
   readonly launcher?: readonly string[];
-  readonly binary?: string;
   /** The entry point of another release. Default: this tree's build. */
   readonly script?: string;
 }
@@ -164,11 +163,11 @@ export class NodeProcess extends Program {
   #client: HttpClient | undefined;
 
   constructor(options: NodeOptions) {
-    const { node, nats, http = "127.0.0.1:0", args = [], script, launcher, binary } = options;
+    const { node, nats, http = "127.0.0.1:0", args = [], script, launcher } = options;
     // Released versions know only the flag for NATS.
     const flag = /^(\/|postgres)/.test(nats) ? "--coordination" : "-nats";
     const store = nats === "" ? [] : [flag, nats];
-    super(["-node", node, ...store, "-http", http, ...args], script, launcher, binary);
+    super(["-node", node, ...store, "-http", http, ...args], script, launcher);
     this.id = options.node;
     this.#ca = args.includes("--tls-cert") ? readFileSync(args[args.indexOf("--tls-ca") + 1]!) : undefined;
     void this.exited.then(() => this.#client?.close());

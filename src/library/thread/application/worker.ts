@@ -77,7 +77,7 @@ export function startThread(
     },
     close: () => {
       isClosed = true;
-      // The worker ends by itself once its port has closed. Terminating a busy one can abort Node 20.
+      // The worker ends by itself once its port has closed.
       port.off("message", listener.received);
       port.close();
       closing.abort();

@@ -13,20 +13,14 @@ interface Setting<T> {
   set(value: T): void;
 }
 
-/** The trust store API of Node 22.19 and later. In earlier versions, all threads have the same CA certificates. */
-const trustStore = tls as unknown as {
-  getCACertificates(): string[];
-  setDefaultCACertificates(certificates: string[]): void;
-};
-
 function tlsDefault(name: keyof typeof tls): Setting<unknown> {
   return { get: () => tls[name], set: (value) => Object.assign(tls, { [name]: value }) };
 }
 
 const settings: Readonly<Record<string, Setting<unknown>>> = {
   "CA certificates": {
-    get: () => trustStore.getCACertificates(),
-    set: (certificates: string[]) => trustStore.setDefaultCACertificates(certificates),
+    get: () => tls.getCACertificates(),
+    set: (certificates: string[]) => tls.setDefaultCACertificates(certificates),
   },
   "minimum TLS version": tlsDefault("DEFAULT_MIN_VERSION"),
   "maximum TLS version": tlsDefault("DEFAULT_MAX_VERSION"),
