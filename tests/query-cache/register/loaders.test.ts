@@ -54,10 +54,10 @@ test("an import finds a pg that is already loaded, and pg 7 runs uncached after 
 
 test("a server caches its queries although a loader hook provides its CommonJS source, as tsx does", async () => {
   const { serve } = projectOf(await empty(), {
-    "hooks.mjs": `import { readFileSync } from "node:fs";
-      export const load = async (url, context, next) =>
-        url.endsWith("app.cjs") ? { ...(await next(url)), source: readFileSync(new URL(url)) } : next(url);`,
-    "loader.mjs": 'process.getBuiltinModule("node:module").register("./hooks.mjs", import.meta.url);',
+    "loader.mjs": `import { readFileSync } from "node:fs";
+      const load = (url, context, next) =>
+        url.endsWith("app.cjs") ? { ...next(url), source: readFileSync(new URL(url)) } : next(url);
+      process.getBuiltinModule("node:module").registerHooks({ load });`,
     "app.cjs": withPool.replace('import pg from "pg"', 'const pg = require("pg")') + listen,
   });
   const { program } = await serve("app.cjs", { NODE_OPTIONS: `${flag} --import ./loader.mjs` });

@@ -72,7 +72,7 @@ describe("@keyv/redis", () => {
       undefined,
     ]);
     expect(await first.hasMany(["many:1", "absent"])).toEqual([true, false]);
-    expect(await second.deleteMany(keys.slice(0, 20))).toBe(true);
+    expect(await second.deleteMany(keys.slice(0, 20))).toEqual(Array(20).fill(true));
     expect(await plain(1).dbsize()).toBe(30);
   });
 
