@@ -13,6 +13,7 @@ import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 
 const slowMsMax = 250;
+const checksPerSlowMs = 2;
 const outageMsMax = 1_000;
 const sampledPartitionsMax = 64;
 const probeRetryMs = 50;
@@ -30,6 +31,14 @@ export function isUnavailable(error: unknown): error is RingcacheError {
 /** A key, the number of a partition, or `everyPartition`. */
 type Target = Buffer | number;
 
+interface Guarded {
+  readonly key: Target;
+  readonly outcome: Outcome;
+  reject(error: unknown): void;
+  /** The time until the request counts as slow. */
+  slowInMs: number;
+}
+
 export class CircuitBreaker {
   /** The request duration after which probing starts. */
   readonly #slowMs: number;
@@ -41,6 +50,8 @@ export class CircuitBreaker {
   readonly #runtime: Runtime;
   /** When each unanswered probe began, by partition. */
   readonly #probes = new Map<number, number>();
+  readonly #guarded = new Set<Guarded>();
+  #check: Timer | undefined;
   #sampledAtMs = Number.NEGATIVE_INFINITY;
   /** No probe has been answered since the last sample began. */
   #isSilent = false;
@@ -93,20 +104,39 @@ export class CircuitBreaker {
    */
   guard<T>(key: Target, request: Promise<T>, outcome: Outcome = "unknown", blockingMs = 0): Promise<T> {
     return new Promise((resolve, reject) => {
-      let timer: Timer | undefined;
-      const check = (delayMs: number): void => {
-        if (this.isOpen(key)) {
-          reject(this.#openError(outcome));
-          return;
-        }
-        timer = this.#runtime.after(delayMs, () => {
-          this.#suspect(key);
-          check(this.#slowMs);
-        });
-      };
-      check(blockingMs + this.#slowMs);
-      void request.then(resolve, reject).then(() => timer?.cancel());
+      const guarded: Guarded = { key, outcome, reject, slowInMs: blockingMs + this.#slowMs };
+      request.then(
+        (value) => {
+          this.#guarded.delete(guarded);
+          resolve(value);
+        },
+        (error: unknown) => this.#fail(guarded, error),
+      );
+      if (this.isOpen(key)) reject(this.#openError(outcome));
+      else this.#guarded.add(guarded);
+      this.#check ??= this.#scheduleCheck();
     });
+  }
+
+  /** One timer serves all requests, because a timer for each would slow every read of `getOrSet`. */
+  #scheduleCheck(): Timer {
+    const everyMs = this.#slowMs / checksPerSlowMs;
+    return this.#runtime.after(everyMs, () => {
+      for (const guarded of [...this.#guarded]) {
+        guarded.slowInMs -= everyMs;
+        if (guarded.slowInMs > 0) continue;
+        this.#suspect(guarded.key);
+        if (this.isOpen(guarded.key)) this.#fail(guarded, this.#openError(guarded.outcome));
+      }
+      // Send the probes now: they are being timed, and the event loop may be about to block.
+      this.#handle.poll();
+      this.#check = this.#guarded.size > 0 ? this.#scheduleCheck() : undefined;
+    });
+  }
+
+  #fail(guarded: Guarded, error: unknown): void {
+    this.#guarded.delete(guarded);
+    guarded.reject(error);
   }
 
   /** Starts probing, because a request for the key has been slow. */
@@ -123,8 +153,6 @@ export class CircuitBreaker {
       for (let partition = 0; partition < partitionCount; partition += step) this.#probe(partition);
     }
     if (key !== everyPartition) this.#probe(this.#partitionOf(key));
-    // Send the probes now: they are being timed, and the event loop may be about to block.
-    this.#handle.poll();
   }
 
   #partitionOf(key: Target): number {
