@@ -35,8 +35,10 @@ interface Guarded {
   readonly key: Target;
   readonly outcome: Outcome;
   reject(error: unknown): void;
-  /** The time until the request counts as slow. */
-  slowInMs: number;
+  /** The count of answers when it began. */
+  readonly answers: number;
+  /** For how long it has counted as slow. Negative until then. */
+  slowForMs: number;
 }
 
 export class CircuitBreaker {
@@ -52,6 +54,8 @@ export class CircuitBreaker {
   readonly #probes = new Map<number, number>();
   readonly #guarded = new Set<Guarded>();
   #check: Timer | undefined;
+  /** Counts the answers to guarded requests and probes. */
+  #answers = 0;
   #sampledAtMs = Number.NEGATIVE_INFINITY;
   /** No probe has been answered since the last sample began. */
   #isSilent = false;
@@ -85,9 +89,10 @@ export class CircuitBreaker {
     const nowMs = this.#runtime.monotonicMs();
     const silenceMsMax = this.#areMembersDown ? this.#clusterOutageMs : this.#partitionOutageMs;
     if (this.#isSilent && nowMs - this.#sampledAtMs >= silenceMsMax) return true;
-    // The first probe is the oldest.
     const sinceMs =
-      key === everyPartition ? this.#probes.values().next().value : this.#probes.get(this.#partitionOf(key));
+      key === everyPartition
+        ? this.#probes.values().reduce((a, b) => Math.min(a, b), nowMs)
+        : this.#probes.get(this.#partitionOf(key));
     return sinceMs !== undefined && nowMs - sinceMs >= this.#partitionOutageMs;
   }
 
@@ -104,9 +109,16 @@ export class CircuitBreaker {
    */
   guard<T>(key: Target, request: Promise<T>, outcome: Outcome = "unknown", blockingMs = 0): Promise<T> {
     return new Promise((resolve, reject) => {
-      const guarded: Guarded = { key, outcome, reject, slowInMs: blockingMs + this.#slowMs };
+      const guarded: Guarded = {
+        key,
+        outcome,
+        reject,
+        answers: this.#answers,
+        slowForMs: -blockingMs - this.#slowMs,
+      };
       request.then(
         (value) => {
+          this.#answers++;
           this.#guarded.delete(guarded);
           resolve(value);
         },
@@ -123,9 +135,9 @@ export class CircuitBreaker {
     const everyMs = this.#slowMs / checksPerSlowMs;
     return this.#runtime.after(everyMs, () => {
       for (const guarded of [...this.#guarded]) {
-        guarded.slowInMs -= everyMs;
-        if (guarded.slowInMs > 0) continue;
-        this.#suspect(guarded.key);
+        guarded.slowForMs += everyMs;
+        if (guarded.slowForMs < 0) continue;
+        this.#suspect(guarded);
         if (this.isOpen(guarded.key)) this.#fail(guarded, this.#openError(guarded.outcome));
       }
       // Send the probes now: they are being timed, and the event loop may be about to block.
@@ -139,20 +151,25 @@ export class CircuitBreaker {
     guarded.reject(error);
   }
 
-  /** Starts probing, because a request for the key has been slow. */
-  #suspect(key: Target): void {
+  /**
+   * Probes add load, and slow requests are far more often a sign of overload than of an outage. So all partitions are sampled
+   * only if nothing is being answered. Otherwise the request stands in for its partition's probe for half of the time.
+   */
+  #suspect({ key, answers, slowForMs }: Guarded): void {
     if (this.#handle.joining !== undefined) return;
     const nowMs = this.#runtime.monotonicMs();
-    if (!this.#isSilent && nowMs - this.#sampledAtMs >= this.#clusterOutageMs) {
+    if (answers === this.#answers && !this.#isSilent && nowMs - this.#sampledAtMs >= this.#clusterOutageMs) {
       this.#sampledAtMs = nowMs;
       this.#isSilent = true;
       this.#areMembersDown = false;
       this.#runtime.after(this.#slowMs, () => void this.#dialMembers(nowMs));
       const { partitionCount } = this.#handle.facts;
       const step = Math.ceil(partitionCount / sampledPartitionsMax);
-      for (let partition = 0; partition < partitionCount; partition += step) this.#probe(partition);
+      for (let partition = 0; partition < partitionCount; partition += step) this.#probe(partition, nowMs);
     }
-    if (key !== everyPartition) this.#probe(this.#partitionOf(key));
+    const standInMs = this.#partitionOutageMs / 2;
+    if (key !== everyPartition && slowForMs >= standInMs)
+      this.#probe(this.#partitionOf(key), nowMs - standInMs);
   }
 
   #partitionOf(key: Target): number {
@@ -179,9 +196,9 @@ export class CircuitBreaker {
   }
 
   /** Repeats a cheap read until the partition answers or the node closes. Does not keep the process alive. */
-  #probe(partition: number): void {
+  #probe(partition: number, sinceMs: number): void {
     if (this.#probes.has(partition)) return;
-    this.#probes.set(partition, this.#runtime.monotonicMs());
+    this.#probes.set(partition, sinceMs);
     const send = (): void =>
       this.#handle.execute(atomicBatchOf([operation(Code.size, [])], partition), (error) => {
         if (isUnavailable(error)) {
@@ -190,6 +207,7 @@ export class CircuitBreaker {
         }
         this.#probes.delete(partition);
         this.#isSilent = false;
+        this.#answers++;
       });
     send();
   }

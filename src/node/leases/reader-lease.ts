@@ -5,7 +5,13 @@
 import { EventEmitter } from "node:events";
 import { type Runtime, untilNext, wakeEveryMs } from "../../base/runtime.ts";
 import { hasLevel10 } from "../../config/release.ts";
-import { aboutOf, livingMembers, type Member, memberOf } from "../../ring/partition-map/partition-map.ts";
+import {
+  aboutOf,
+  isLarge,
+  livingMembers,
+  type Member,
+  memberOf,
+} from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { renewEveryMs } from "../protocol/leases.ts";
@@ -14,6 +20,8 @@ import { decodeGrant, encodeRenewal, type Note } from "./lease-wire.ts";
 const sponsorsMax = 2;
 /** A sponsor has at most one renewal to answer, so a slow one gets fewer. */
 const renewalTimeoutMs = 1_000;
+/** A failed renewal turns hits into requests to every owner. In a large cluster, those would sustain the overload that caused it. */
+const largeRenewalTimeoutMs = 5_000;
 /** Renewals follow the round of peer heartbeats, which would ping every member that has a call pending. */
 const renewalOffsetMs = 2;
 const never = Number.NEGATIVE_INFINITY;
@@ -117,8 +125,9 @@ export class ReaderLease extends EventEmitter<LeaseEvents> {
     const [ring, runtime] = [this.#ring, this.#runtime];
     const askedAtMs = runtime.monotonicMs();
     const request = encodeRenewal(sponsor.appliedVersion);
+    const timeoutMs = isLarge(ring.map) ? largeRenewalTimeoutMs : renewalTimeoutMs;
     const { leaseMs, notes } = await ring.peers
-      .requestPromise(sponsor.member, PeerKind.renewal, request, renewalTimeoutMs)
+      .requestPromise(sponsor.member, PeerKind.renewal, request, timeoutMs)
       .then(decodeGrant, () => ({ leaseMs: 0, notes: undefined }));
     sponsor.renewal = undefined;
     if (leaseMs === 0 || !this.#chosen.includes(sponsor)) {

@@ -15,7 +15,7 @@ import type { Lane } from "./lane.ts";
 /** A read is late after this multiple of the median round trip, within these bounds. */
 const lateFactor = 4;
 const lateMsMin = 3;
-const lateMsMax = 100;
+const lateMsMax = 1_000;
 /** The fraction by which one sample moves the estimate of the median. */
 const medianStep = 0.02;
 /** The budget, in rounds of duplicate reads. It grows with each round of reads that needed none, and with time. */

@@ -19,6 +19,7 @@ import { Clocks, clockDriftMax } from "../membership/clocks.ts";
 import type { Reach } from "../membership/member-record.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/peer-kinds.ts";
+import { PingTimeout } from "./ping-timeout.ts";
 
 /** The longest peer lease. A request for more is refused. */
 const peerLeaseMsMax = 600_000;
@@ -108,6 +109,7 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
   readonly #calmIntervalMs: number;
   readonly #request = Buffer.alloc(4);
   readonly #requestedMs: number;
+  readonly #timeout: PingTimeout;
   readonly #states = new Map<string, PeerState>();
   /** Expiry of the peer leases that this node has granted, by incarnation, on its monotonic clock. */
   readonly #grantedLeases = new Map<string, number>();
@@ -137,6 +139,7 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
     this.#intervalMs = pingIntervalMs(heartbeatMs, leaseMs);
     this.#calmIntervalMs = Math.max(this.#intervalMs, heartbeatMs / 3);
     this.#requestedMs = Math.min(Math.floor(leaseMs), peerLeaseMsMax);
+    this.#timeout = new PingTimeout(leaseMs);
     this.#request.writeUInt32BE(this.#requestedMs);
     peers.handle(PeerKind.peerLease, (request) => {
       const answer = Buffer.alloc(answerBytes);
@@ -281,9 +284,10 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
     for (const [incarnation, untilMs] of this.#grantedLeases) {
       if (untilMs <= nowMs) this.#grantedLeases.delete(incarnation);
     }
+    this.#timeout.update(this.#runMs);
     for (const state of this.#states.values()) {
       for (const ping of state.pings) {
-        if (this.#hasElapsed(ping.sentAtRunMs, leaseMs / 4)) this.#countFailure(state, ping);
+        if (this.#hasElapsed(ping.sentAtRunMs, this.#timeout.ms)) this.#countFailure(state, ping);
       }
       this.#markIfUnreachable(state);
     }
@@ -304,7 +308,11 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
     this.#suspectsCut =
       states.some(({ failures, reached }) => reached && failures > 0) || isCutReported?.() === true;
     // The first sign of a cut tests all links together, so that their verdicts arrive together.
-    const isSweep = this.#suspectsCut && !suspectedCut && runtime.monotonicMs() - this.#sweptAtMs >= leaseMs;
+    const isSweep =
+      this.#suspectsCut &&
+      !suspectedCut &&
+      !this.#timeout.isRaised &&
+      runtime.monotonicMs() - this.#sweptAtMs >= leaseMs;
     if (isSweep) this.#sweptAtMs = runtime.monotonicMs();
     for (const state of states) {
       const isDue = (isHeartbeat && this.#isDue(state)) || (isSweep && state.pings.size === 0);
@@ -318,13 +326,15 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
   /** A ping may be sent up to half a heartbeat early, because the next opportunity is a whole heartbeat later. */
   #isDue({ isPartner, jitter, pingedAtMs }: PeerState): boolean {
     const { heartbeatMs, leaseMs, runtime } = this.#options;
-    const cycleMs = this.#suspectsCut ? 0 : this.#nonPartners * heartbeatMs * jitter;
+    const cycleMs = this.#suspectsCut ? 4 * this.#timeout.ms : this.#nonPartners * heartbeatMs * jitter;
     const restMs = isPartner ? heartbeatMs : Math.max(leaseMs, cycleMs);
     return runtime.monotonicMs() - pingedAtMs >= restMs - heartbeatMs / 2;
   }
 
   #needsExtraPing(state: PeerState): boolean {
-    const { failures, pings } = state;
+    const { failures, pingedAtMs, pings } = state;
+    if (this.#timeout.isRaised && this.#options.runtime.monotonicMs() - pingedAtMs < this.#timeout.ms)
+      return false;
     // Further pings would queue behind these, which suffice for a verdict.
     if (pings.size > 0 && failures + [...pings].filter(({ isCounted }) => !isCounted).length >= failuresMin)
       return false;
@@ -406,7 +416,7 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
     state.waiting = { atRunMs: this.#runMs, answers: this.#answersOf(state) };
     state.pings.add(ping);
     state.pingedAtMs = ping.sentAtMs;
-    peers.call(state.member, PeerKind.peerLease, this.#request, leaseMs, {
+    peers.call(state.member, PeerKind.peerLease, this.#request, Math.max(leaseMs, this.#timeout.ms), {
       reply: (payload) => {
         if (payload.length === answerBytes && state.pings.has(ping))
           this.clocks.record(state.member.id, payload.readDoubleBE(1), ping.sentAtMs);
@@ -426,6 +436,7 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
   #answered(state: PeerState, ping: Ping, isGranted: boolean): void {
     // Ignore the reply to a ping that a previous incarnation sent.
     if (!state.pings.delete(ping)) return;
+    this.#timeout.answered(state.member.id, ping.sentAtRunMs, this.#runMs);
     if (isGranted) state.grantedUntilMs = Math.max(state.grantedUntilMs, ping.sentAtMs + this.#requestedMs);
     state.failures = 0;
     state.reached = true;
@@ -449,7 +460,7 @@ export class PeerHeartbeats extends EventEmitter<PeerHeartbeatsEvents> {
 
   #markIfUnreachable(state: PeerState): void {
     if (state.failures < failuresMin || state.unreachableSinceRunMs !== never) return;
-    if (this.#hasElapsed(state.firstFailureRunMs, this.#options.leaseMs / 2))
+    if (this.#hasElapsed(state.firstFailureRunMs, 2 * this.#timeout.ms))
       state.unreachableSinceRunMs = this.#runMs;
   }
 

@@ -15,6 +15,8 @@ import { PeerKind } from "../rpc/peer-kinds.ts";
 
 const epochBytes = 6;
 const revisionBytes = 6;
+/** Limits the requests in flight, because an overloaded cluster looks like an outage to all its members at once. */
+const askedMax = 7;
 const nothing = Buffer.alloc(0);
 
 export interface MapExchangeOptions {
@@ -32,6 +34,8 @@ export class MapExchange {
   readonly #options: MapExchangeOptions;
   /** Incarnations with a request in flight. Each gets only one at a time. */
   readonly #asked = new Set<string>();
+  /** The index of the member that was considered last. */
+  #cursor = 0;
 
   constructor(options: MapExchangeOptions) {
     this.#options = options;
@@ -50,7 +54,9 @@ export class MapExchange {
     const question = Buffer.alloc(epochBytes + Buffer.byteLength(generation));
     question.writeUIntBE(epoch, 0, epochBytes);
     question.write(generation, epochBytes);
-    for (const member of members) {
+    for (let left = members.length; left > 0 && this.#asked.size < askedMax; left--) {
+      this.#cursor = (this.#cursor + 1) % members.length;
+      const member = members[this.#cursor]!;
       const { id, incarnation, dead } = member;
       if (id === selfId || dead !== "" || this.#asked.has(incarnation)) continue;
       this.#asked.add(incarnation);

@@ -57,6 +57,16 @@ test.each([
   },
 );
 
+test("a fleet in which every answer takes over a second sends hardly more than a calm one", async () => {
+  const { apps, fleet, idle } = await startFleet(24);
+  const calm = await idle();
+  fleet.network.profile = { ...fleet.network.profile, delayMs: 500, jitterMs: 200 };
+  await fleet.wait(10_000);
+  const slow = await idle();
+  expect(slow.calls).toBeLessThan(1.5 * calm.calls);
+  expect(apps.flatMap(({ events }) => events)).not.toContain("isolated");
+});
+
 test("a member that is paused for 2 s in every 4 adds few calls to the fleet", async () => {
   const { apps, idle } = await startFleet(24);
   const calm = await idle();
