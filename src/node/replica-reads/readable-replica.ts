@@ -135,10 +135,7 @@ export class ReadableReplica implements ReplicaReads {
   mayRead(key: Key, nowMs: number): boolean {
     const { store } = this.replica;
     const hash = store.hash(key);
-    const at = hash & (dirtyBuckets - 1);
-    const ofKey = (this.#dirtyHashes[at] === (hash | 0) ? this.#dirtyLsns : this.#otherDirtyLsns)[at]!;
-    const dirtyLsn = Math.max(this.#firstLsn, ofKey);
-    if (dirtyLsn > this.#visible) return false;
+    if (this.#isDirty(hash)) return false;
     // No earlier than the owner's clock, so an entry that is alive here is alive there.
     const wallMs = Math.ceil(this.#grantedWallMs + (nowMs - this.#askedAtMs) * driftFactor) + clockMarginMs;
     this.#space.begin(wallMs, 0, false);
@@ -149,6 +146,13 @@ export class ReadableReplica implements ReplicaReads {
     return (
       typeOf(access.flagsOf(ref)) === Type.string && !access.isExpired(ref, wallMs) && !access.isSliding(ref)
     );
+  }
+
+  #isDirty(hash: number): boolean {
+    const at = hash & (dirtyBuckets - 1);
+    const ofKey = (this.#dirtyHashes[at] === (hash | 0) ? this.#dirtyLsns : this.#otherDirtyLsns)[at]!;
+    const dirtyLsn = Math.max(this.#firstLsn, ofKey);
+    return dirtyLsn > this.#visible;
   }
 
   submit(request: Request, listener: Pick<Listener, "done">, number: number): void {
@@ -168,11 +172,13 @@ export class ReadableReplica implements ReplicaReads {
 
   /**
    * Invalidates the key in the near cache when its next write arrives. Every write passes through here before it commits,
-   * so that also covers a value that the owner returns because the key is dirty.
+   * so that also covers a value that another node returns.
    */
   track(key: Key): Tracked | undefined {
     const { store } = this.replica;
     const hash = store.hash(key);
+    // Another replica may lack a write that has passed here, and answer a late read with the older value.
+    if (this.#isDirty(hash) || this.#markerLsn > this.#visible) return undefined;
     const ref = store.access.locate(hash, key);
     // Only the owner can extend an idle timeout for near hits.
     if (ref !== 0 && store.access.isSliding(ref)) return undefined;

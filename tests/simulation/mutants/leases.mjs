@@ -39,6 +39,14 @@ export const leases = {
   revokeWithoutNotes: [
     { file: "node/leases/revocations.ts", code: "this.note(note, members, isWanted)", becomes: "undefined" },
   ],
+  /** A replica tracks a dirty key for the near cache, although another replica may answer with the older value. */
+  trackDirtyKey: [
+    {
+      file: "node/replica-reads/readable-replica.ts",
+      code: "this.#isDirty(hash) || this.#markerLsn > this.#visible",
+      becomes: "false",
+    },
+  ],
   /** A former owner has to ask its successor for the right to read. */
   formerOwnerWaits: [{ file: "node/replica-reads/replica-reader.ts", within: "handed", becomes: "" }],
   /** A replica is asked although the caller has an unfinished earlier write of the key. */

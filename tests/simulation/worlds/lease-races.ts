@@ -223,6 +223,12 @@ const races: Record<string, (race: Race) => Promise<void>> = {
     successor.process.resume();
     await race.writeWhileReading(owner.library!);
   },
+  async "a replica is cut off from all members"(race) {
+    const { cluster, replica } = race;
+    cluster.cutFromStore(replica.id);
+    for (const node of cluster.up) if (node !== replica) race.cut(node, replica);
+    await race.writeWhileReading(replica.library!, 7_000);
+  },
 };
 
 export const leaseRaceCount: number = Object.keys(races).length;
