@@ -21,6 +21,12 @@ export function cpuThrottling(): Throttling {
   return cgroupThrottling(textOf);
 }
 
+/** The CPU time that this thread has used; that of the process in runtimes that don't measure threads. */
+export function threadCpuMs(): number {
+  const { user, system } = process.threadCpuUsage?.() ?? process.cpuUsage();
+  return (user + system) / 1_000;
+}
+
 function textOf(path: string): string {
   try {
     return readFileSync(path, "utf8");

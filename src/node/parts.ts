@@ -1,7 +1,6 @@
 /** The parts of a cache node, from the bottom up. A part is constructed with those below it, and reports upwards by events. */
-
 import { RingcacheError } from "../base/errors.ts";
-import { cpuThrottling } from "../base/machine.ts";
+import { cpuThrottling, threadCpuMs } from "../base/machine.ts";
 import { keptAlive, type Runtime } from "../base/runtime.ts";
 import { mediumBytesMax } from "../net/admission.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
@@ -172,6 +171,7 @@ function slownessWatchOf(options: CacheNodeOptions, ring: Ring, partitions: Part
     runtime: options.runtime,
     log: options.log,
     throttling: cpuThrottling,
+    threadCpuMs,
     executed: () => partitions.hotKeys.operations,
     isShared: () => livingMembers(ring.map).length + ring.clients.length > 1,
   });

@@ -86,6 +86,10 @@ const network = {
   code: "RINGCACHE_CLUSTER",
   remedy: "Check advertiseHost and the firewalls between the processes.",
 } as const;
+const silence = {
+  code: "RINGCACHE_CLUSTER",
+  remedy: "Check whether a process is overloaded or paused, then advertiseHost and the firewalls.",
+} as const;
 const store = {
   code: "RINGCACHE_STORE",
   remedy: "Check that the coordination store is running and accepts this process.",
@@ -131,12 +135,12 @@ export const lastingFaults: Partial<Record<LogEvent, LastingFault>> = {
   "counters-evicted": { code: "RINGCACHE_MEMORY" },
   "address-suspected": network,
   "advertised-silent": network,
-  isolated: network,
-  "fenced-again": network,
-  unreachable: { ...network, endsWith: "unreachable" },
-  "handover-retry": { ...network, ...retried },
-  "fill-retry": { ...network, ...retried },
-  "open-retry": { ...network, ...retried },
+  isolated: silence,
+  "fenced-again": silence,
+  unreachable: { ...silence, endsWith: "unreachable" },
+  "handover-retry": { ...silence, ...retried },
+  "fill-retry": { ...silence, ...retried },
+  "open-retry": { ...silence, ...retried },
   "values-unstored": {
     code: "RINGCACHE_CLUSTER",
     remedy: "See the warnings of cache.status().",

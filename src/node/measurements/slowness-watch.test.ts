@@ -16,14 +16,15 @@ const calm: Pattern = { cycleMs: 1_000, stallMs: 0 };
 const throttled: Pattern = { cycleMs: 100, stallMs: 75, isBusy: true, throttledMs: 75 };
 
 function watched({ hasRequests = true, isShared = true } = {}) {
-  const totals = { durationMs: 0, periods: 0, busyMs: 0, executed: 0 };
-  const runtime = Object.assign(new ManualRuntime(), { loopBusyMs: () => totals.busyMs });
+  const totals = { durationMs: 0, periods: 0, cpuMs: 0, executed: 0 };
+  const runtime = Object.assign(new ManualRuntime(), { loopBusyMs: () => 0 });
   const warn = vi.fn();
   const watch = new SlownessWatch({
     node: "a",
     runtime,
     log: { ...silentLog, warn },
     throttling: () => ({ ...totals }),
+    threadCpuMs: () => totals.cpuMs,
     executed: () => totals.executed,
     isShared: () => isShared,
   });
@@ -32,7 +33,7 @@ function watched({ hasRequests = true, isShared = true } = {}) {
     for (let elapsedMs = 0; elapsedMs < seconds * 1_000; elapsedMs += cycleMs) {
       await runtime.advance(cycleMs - stallMs);
       runtime.stall(stallMs);
-      if (isBusy) totals.busyMs += stallMs;
+      if (isBusy) totals.cpuMs += stallMs;
       if (throttledMs > 0) totals.periods++;
       totals.durationMs += throttledMs;
       if (hasRequests) totals.executed++;

@@ -26,7 +26,8 @@ const periodsToEnd = 2;
 const explanations: Readonly<Record<SlownessCause, string>> = {
   cpu_limit: "its CPU limit throttles it; raise or remove the limit",
   event_loop: "its event loop is busy; shorten the work that blocks it",
-  paused: "its process is paused or waits for a CPU; check the machine's load and swap",
+  paused:
+    "its process is paused, or waits for a CPU or a synchronous call; check the machine's load and swap",
 };
 
 export interface SlownessWatchOptions {
@@ -34,6 +35,7 @@ export interface SlownessWatchOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   throttling(): Throttling;
+  threadCpuMs(): number;
   /** The total number of operations that this node has executed as their owner. */
   executed(): number;
   /** Whether there are other members or clients. */
@@ -41,7 +43,7 @@ export interface SlownessWatchOptions {
 }
 
 /** Running totals, or their growth over some time. */
-type Totals = Readonly<Record<"elapsedMs" | "stalledMs" | "throttledMs" | "busyMs" | "executed", number>>;
+type Totals = Readonly<Record<"elapsedMs" | "stalledMs" | "throttledMs" | "cpuMs" | "executed", number>>;
 
 export class SlownessWatch {
   readonly #options: SlownessWatchOptions;
@@ -93,12 +95,12 @@ export class SlownessWatch {
   }
 
   #totals(): Totals {
-    const { runtime, executed } = this.#options;
+    const { runtime, threadCpuMs, executed } = this.#options;
     return {
       elapsedMs: runtime.monotonicMs(),
       stalledMs: this.#stalledMs,
       throttledMs: this.#throttledMs,
-      busyMs: runtime.loopBusyMs?.() ?? 0,
+      cpuMs: threadCpuMs(),
       executed: executed(),
     };
   }
@@ -141,7 +143,7 @@ function between(from: Totals, to: Totals): Totals {
     elapsedMs: to.elapsedMs - from.elapsedMs,
     stalledMs: to.stalledMs - from.stalledMs,
     throttledMs: to.throttledMs - from.throttledMs,
-    busyMs: to.busyMs - from.busyMs,
+    cpuMs: to.cpuMs - from.cpuMs,
     executed: to.executed - from.executed,
   };
 }
@@ -150,8 +152,8 @@ function shareOf({ stalledMs, elapsedMs }: Totals): number {
   return Math.min(stalledMs / elapsedMs, 1);
 }
 
-/** Throttling comes first, because an event loop that is throttled in mid-task also counts as busy. */
-function causeOf({ stalledMs, throttledMs, busyMs }: Totals): SlownessCause {
+/** The event loop's utilization wouldn't tell, because a thread that waits for a CPU in mid-task counts as busy. */
+function causeOf({ stalledMs, throttledMs, cpuMs }: Totals): SlownessCause {
   if (throttledMs >= stalledMs / 2) return "cpu_limit";
-  return busyMs >= stalledMs * 0.75 ? "event_loop" : "paused";
+  return cpuMs >= stalledMs / 2 ? "event_loop" : "paused";
 }
