@@ -31,6 +31,7 @@ test.each<[unknown, string]>([
   [new Date(Number.NaN), "Date(invalid)"],
   [/a\/b/dgimsuy, "/a\\/b/dgimsuy"],
   [Object.assign(new Array(1e6), { 5: "x" }), 'Array(1000000) [ 5: "x" ]'],
+  [new Array(2).fill("x"), '[ "x", "x" ]'],
   [[Object(1), Object("s"), Object(2n)], '[ Number(1), String("s"), BigInt(2n) ]'],
   [Buffer.from("hi"), "Buffer(2) <68 69>"],
   [Uint8Array.of(1, 255).buffer, "ArrayBuffer(2) <01 ff>"],
@@ -80,7 +81,7 @@ test("arrays of JSON scalars are printed as JSON", async () => {
     fc.string({ unit: "binary" }),
   );
   await fc.assert(
-    fc.property(fc.array(scalar), (value) => void expect(JSON.parse(textOf([...value]))).toEqual(value)),
+    fc.property(fc.array(scalar), (value) => void expect(JSON.parse(textOf(value))).toEqual(value)),
   );
 });
 

@@ -155,6 +155,12 @@ export class Parser {
     if (isDense) for (let i = 0; i < length; i++) this.#readElement(entries);
     this.#readProperties(entries, isDense ? "$" : "@");
     if (this.#bytes.varint() !== length) throw new RangeError("an array has two lengths");
+    // V8 also writes an array as sparse if it once had holes, or if optimized code has allocated it.
+    if (isDense || length > entries.length) return;
+    const elements = entries.slice(0, length);
+    if (elements.some(({ key }, i) => key?.text !== String(i))) return;
+    part.text = "[";
+    for (const element of elements) Object.assign(element, { key: undefined, separator: undefined });
   }
 
   /** @param {Part} part */
