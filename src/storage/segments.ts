@@ -283,7 +283,7 @@ export class Segments {
     const to = target ?? this.#reserve(queue, sizeBytes);
     if (target !== undefined) this.#fill(target, sizeBytes);
     const place = to.usedBytes - sizeBytes;
-    from.bytes.copy(to.bytes, place, at, at + sizeBytes);
+    copyBytes(from.bytes, at, at + sizeBytes, to.bytes, place);
     to.bytes[place] = (to.bytes[place]! & ~Mark.frequency) | frequency;
     if ((to.bytes[place]! & Mark.expires) !== 0) this.due(to, expiresAtMsAt(to.bytes, place));
     if ((to.bytes[place]! & Mark.own) !== 0) {
@@ -443,7 +443,7 @@ export class Segments {
       const end = start + segment.usedBytes;
       if (end > from) {
         const first = Math.max(from - start, 0);
-        segment.bytes.copy(gathered, start + first - from, first, Math.min(to - start, segment.usedBytes));
+        copyBytes(segment.bytes, first, Math.min(to, end) - start, gathered, start + first - from);
       }
       start = end;
     }

@@ -5,8 +5,13 @@
 
 import type { HashSeed } from "./hash.ts";
 
+/**
+ * V8 keeps the bytes of an array of up to this size on its heap. `Buffer.copy` moves them off it, which can start a
+ * garbage collection inside a fast API call. Node.js 26 aborts if that collection deoptimizes the caller.
+ */
+const loopCopyBytesMax = 64;
 /** Up to these sizes, a loop is faster than calling a built-in and creating the view that it needs. */
-const loopCopyBytesMax = 40;
+const loopWriteCharsMax = 40;
 const loopCompareBytesMax = 160;
 
 /** Unlike `set`, it needs no temporary view. */
@@ -128,7 +133,7 @@ export function copyBytes(from: Uint8Array, start: number, end: number, to: Uint
  */
 export function writeText(text: string, to: Buffer, at: number): number {
   const { length } = text;
-  if (length > loopCopyBytesMax) return at + to.write(text, at);
+  if (length > loopWriteCharsMax) return at + to.write(text, at);
   for (let i = 0; i < length; i++) {
     const code = text.charCodeAt(i);
     if (code > 0x7f) return at + to.write(text, at);

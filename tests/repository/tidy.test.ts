@@ -1,5 +1,4 @@
 /** The project rules that can be checked automatically. */
-
 import { readdirSync, readFileSync } from "node:fs";
 import { basename, dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -354,6 +353,14 @@ test("only listening.ts opens a port: none is shared with another process", () =
   const local = ["src/disk/node-disk.ts", "src/coordination/folder/presence.ts"];
   const elsewhere = shipped.filter(({ path }) => !["src/net/listening.ts", ...local].includes(path));
   expect(linesThatMatch(elsewhere, /\blisten\(\s*(\{|\d|port)/)).toEqual([]);
+});
+
+test("bytes are copied with copyBytes, because Buffer.copy can abort the process on a small array", () => {
+  // These copy within or between buffers that are large or reused.
+  const sources = shipped.filter(({ path }) => !/(storage\/access|framing\/frames)\.ts$/.test(path));
+  expect(linesThatMatch(sources, /\.copy\(/).filter((line) => !/copy\((found|pair)?\)/.test(line))).toEqual(
+    [],
+  );
 });
 
 test("no call spreads an unbounded array into its arguments", () => {

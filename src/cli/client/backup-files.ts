@@ -4,6 +4,7 @@ import { open, stat } from "node:fs/promises";
 import { isatty } from "node:tty";
 import { messageOf } from "../../base/errors.ts";
 import type { DiskFile } from "../../disk/disk.ts";
+import { copyBytes } from "../../storage/span.ts";
 import { CommandError } from "../args/command-error.ts";
 import type { ClientContext } from "./client.ts";
 import { beginReplacement, type Replacement } from "./replace-file.ts";
@@ -100,7 +101,8 @@ function sequentialFile(stream: AsyncIterable<Buffer>): Source["file"] {
         if (next.done === true) break;
         rest = next.value;
       }
-      const count = rest.copy(bytes, have);
+      const count = Math.min(rest.length, bytes.length - have);
+      copyBytes(rest, 0, count, bytes, have);
       rest = rest.subarray(count);
       have += count;
     }

@@ -1,8 +1,8 @@
 /** Accumulates chunks in one growing buffer, so that a million one-byte chunks take only a megabyte. */
-
 import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
 import { transitBuffer } from "../../base/transit-buffer.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
+import { copyBytes } from "../../storage/span.ts";
 
 export class BoundedBytes {
   /** The total bytes received, including those beyond the limit. */
@@ -49,9 +49,7 @@ export class BoundedBytes {
     this.sizeBytes += end - start;
     const count = this.#keptBytes - at;
     if (at + count > this.#buffer.length) this.#grow(at, at + count);
-    // For a few bytes, a loop is faster than a call into native code.
-    if (count > 32) source.copy(this.#buffer, at, start, start + count);
-    else for (let i = 0; i < count; i++) this.#buffer[at + i] = source[start + i]!;
+    copyBytes(source, start, start + count, this.#buffer, at);
   }
 
   /** A view of the kept bytes, valid until more are added. */
@@ -62,7 +60,7 @@ export class BoundedBytes {
   #grow(usedBytes: number, neededBytes: number): void {
     const doubledBytes = Math.min(2 * this.#buffer.length, this.#sizeBytesMax);
     const grown = transitBuffer(Math.max(neededBytes, doubledBytes), Buffer.allocUnsafe);
-    if (usedBytes > 0) this.#buffer.copy(grown, 0, 0, usedBytes);
+    copyBytes(this.#buffer, 0, usedBytes, grown, 0);
     if (ownsItsMemory(this.#buffer)) freeBuffer(this.#buffer);
     this.#buffer = grown;
   }

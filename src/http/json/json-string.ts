@@ -1,4 +1,5 @@
 /** Decodes one JSON string, which may span chunks, into UTF-8. The caller has already validated the input as UTF-8. */
+import { copyBytes } from "../../storage/span.ts";
 import type { BoundedBytes } from "./bounded-bytes.ts";
 
 const quote = 0x22;
@@ -82,7 +83,8 @@ export class JsonString {
       return start + sizeBytes;
     }
     const end = Math.min(start + sizeBytes - this.#partialEscapeBytes, bytes.length);
-    this.#partialEscapeBytes += bytes.copy(this.#partialEscape, this.#partialEscapeBytes, start, end);
+    copyBytes(bytes, start, end, this.#partialEscape, this.#partialEscapeBytes);
+    this.#partialEscapeBytes += end - start;
     if (this.#partialEscapeBytes === sizeBytes) {
       this.#partialEscapeBytes = 0;
       this.#escape(this.#partialEscape, 0);

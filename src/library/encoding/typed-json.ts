@@ -220,7 +220,6 @@ function bytesOf({ type, data }: { type: string; data: string }): object {
   // The encoding is ignored if `data` is a list.
   const bytes = Buffer.from(data, "base64");
   if (type === "Buffer") return bytes;
-  const buffer = new ArrayBuffer(bytes.length);
-  bytes.copy(new Uint8Array(buffer));
+  const { buffer } = new Uint8Array(bytes);
   return type === "ArrayBuffer" ? buffer : new (views.find(({ name }) => name === type)!)(buffer);
 }

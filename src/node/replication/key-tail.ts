@@ -1,5 +1,4 @@
 /** The keys of a replica's writes that aren't known to be committed, in order, in one reused buffer. */
-
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import { copyBytes, type Key } from "../../storage/span.ts";
 
@@ -56,7 +55,8 @@ export class KeyTail {
       this.#bytes = Buffer.allocUnsafeSlow(Math.max(wantedBytes, sizeBytesMin));
       this.#view = new DataView(this.#bytes.buffer);
     }
-    this.#to = old.copy(this.#bytes, 0, this.#from, this.#to);
+    copyBytes(old, this.#from, this.#to, this.#bytes, 0);
+    this.#to -= this.#from;
     this.#from = 0;
   }
 }

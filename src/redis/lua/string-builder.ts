@@ -32,7 +32,7 @@ export class StringBuilder {
     if (neededBytes <= this.#buffer.length) return this.#buffer;
     if (neededBytes > sizeBytesMax) throw new LimitExceeded("memory");
     const larger = Buffer.allocUnsafe(Math.min(Math.max(neededBytes, 2 * this.#buffer.length), sizeBytesMax));
-    this.#buffer.copy(larger, 0, 0, this.length);
+    copyBytes(this.#buffer, 0, this.length, larger, 0);
     this.#buffer = larger;
     return larger;
   }

@@ -5,6 +5,7 @@
  *     counts:   u32 subscribers | u16 length | topic key
  *     messages: u32 length | encoded publication
  */
+import { copyBytes } from "../../storage/span.ts";
 
 /** The first byte of a request. */
 export const RequestType = {
@@ -63,7 +64,8 @@ export function encodeBatch({ flags, sequence, counts, messages }: Batch): Buffe
   }
   for (const message of messages) {
     at = bytes.writeUInt32BE(message.length, at);
-    at += message.copy(bytes, at);
+    copyBytes(message, 0, message.length, bytes, at);
+    at += message.length;
   }
   return bytes;
 }

@@ -51,7 +51,7 @@ export class MapExchange {
     const { intervalMs, log, peers, selfId, mapStore } = this.#options;
     const { epoch, members } = mapStore.map;
     const generation = mapStore.generation;
-    const question = Buffer.alloc(epochBytes + Buffer.byteLength(generation));
+    const question = Buffer.allocUnsafe(epochBytes + Buffer.byteLength(generation));
     question.writeUIntBE(epoch, 0, epochBytes);
     question.write(generation, epochBytes);
     for (let left = members.length; left > 0 && this.#asked.size < askedMax; left--) {

@@ -3,9 +3,11 @@
  * structured clone. A call to a key's owner includes the partition, so that a former owner refuses it and the caller retries with
  * the new one.
  */
+
 import { isUtf8 } from "node:buffer";
 import { type ErrorCode, messageOf, type Outcome, RingcacheError } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
+import { copyBytes } from "../../storage/span.ts";
 import { deserializeClone, serializeClone } from "./clones.ts";
 
 const Kind = { none: 0, bytes: 1, json: 2, clone: 3 } as const;
@@ -122,7 +124,7 @@ export function withoutClone(
   const { method, partition, payload } = decodeCall(frame, keyEnd);
   try {
     const converted = encodeCall(method, payload, partition, keyEnd);
-    frame.copy(converted, 0, 0, keyEnd);
+    copyBytes(frame, 0, keyEnd, converted, 0);
     return converted;
   } catch (error) {
     call.failed(error as RingcacheError);

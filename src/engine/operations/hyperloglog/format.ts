@@ -6,6 +6,7 @@
  * Sparse: runs of registers, with lengths and ranks stored less one. `00llllll` and `01llllll llllllll` are runs of zeros, and
  * `1rrrrrll` is a run of one rank.
  */
+import { copyBytes } from "../../../storage/span.ts";
 import { type Registers, registerCount, updateBytes } from "./registers.ts";
 
 const magic = Buffer.from("HYLL");
@@ -85,7 +86,7 @@ export function updatedDense(sketch: Buffer, updates: Buffer): Buffer | undefine
 export function encodeSketch(registers: Registers, before: Buffer, mayBeSparse: boolean): Buffer {
   const sparse = mayBeSparse ? encodeSparse(registers) : undefined;
   const sketch = sparse ?? Buffer.alloc(denseBytes);
-  before.copy(sketch, 0, 0, headerBytes);
+  copyBytes(before, 0, headerBytes, sketch, 0);
   sketch[encodingAt] = sparse === undefined ? Encoding.dense : Encoding.sparse;
   if (sparse === undefined)
     for (let index = 0; index < registerCount; index++) setDenseRank(sketch, index, registers[index]!);
