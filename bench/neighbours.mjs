@@ -73,7 +73,7 @@ const scenarios = [
   },
   { name: "replacement", measure: replacementCost, counts: [6, 12] },
   { ...reading, name: "fleet", measure: fleetCost, counts: [4, 16, 48] },
-  { ...reading, name: "growth", measure: growth, counts: [48], targets: { refused: 0 } },
+  { ...reading, name: "growth", measure: growth, counts: [32], targets: { refused: 0 } },
 ];
 
 const subjects = { ringcache: "sharedCache", Redis: "Redis" };

@@ -172,14 +172,14 @@ function neighboursTables(): string {
   };
   const columns = { p90: "p90", p99: "p99", "p99 with a write": "writing p99", "Failed calls": "failed" };
   const idle = [4, 16, 48].map((count) => cell(`fleet, ${count} processes: CPU per process`));
-  const [replaced, grown] = ["replacement, 12 processes", "growth, 48 processes"];
+  const [replaced, grown] = ["replacement, 12 processes", "growth, 32 processes"];
   return [
     grid("ringcache / Redis", rows, columns, cell),
     [
       `- Beside a process that uses up its quota, a [web request](#web-requests) takes ${cell("web, 6 processes: p50")} at p50, and ${cell("web, 6 processes: p99")} at p99.`,
       `- Replacing one of twelve takes ${cell(`${replaced}: newcomer's CPU`)} of the newcomer's CPU time, and ${cell(`${replaced}: others' CPU`)} of the others'.`,
       `- With 4, 16 and 48 processes that read 50 keys a second, each uses ${new Intl.ListFormat("en-GB").format(idle)} percent of a core.`,
-      `- Twelve more join the 48 in ${cell(`${grown}: time to join`)}, with ${cell(`${grown}: refused`)} refused. Twelve leave in ${cell(`${grown}: time to leave`)}.`,
+      `- Eight more join 32 in ${cell(`${grown}: time to join`)}, with ${cell(`${grown}: refused`)} refused. Eight leave in ${cell(`${grown}: time to leave`)}.`,
     ].join("\n"),
   ].join("\n\n");
 }
