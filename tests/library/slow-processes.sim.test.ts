@@ -90,6 +90,43 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     },
   );
 
+  test("a replica that was late is still asked while the owner is paused", async () => {
+    const { cluster, durationOf, nodes, settle, wait } = await start(3, { threads, near: undefined });
+    const client = cluster.start("c1", "client");
+    await wait(3_000);
+    await settle(client.library!.getMany(keys));
+    for (const { process } of nodes.slice(1)) process.pause();
+    const { map } = nodes[0]!.cache!.ring;
+    const reading: Promise<unknown>[] = [];
+    for (const key of keys) {
+      reading.push(client.library!.get(key));
+      await wait(5);
+    }
+    nodes[1]!.process.resume();
+    expect(await durationOf(() => Promise.all(reading))).toBeLessThan(120);
+    expect(nodes[0]!.cache!.ring.map).toBe(map);
+  });
+
+  test.each([
+    { kind: "a value that is due for an eager refresh", options: { ttl: "1h", eager: 0.001 }, value: "v" },
+    { kind: "a cached miss", options: { negativeTtl: "1h" }, value: undefined },
+  ] as const)("getOrSet returns $kind while its owner is paused", async ({ options, value }) => {
+    const { caches, durationOf, nodes, settle, wait } = await start(3, { threads });
+    const { ring } = nodes[2]!.cache!;
+    // The refresh of any other key is a write, which the paused member may hold up as its replica.
+    const names = keys.map((key) => `other:${key}`).filter((name) => ring.serves(ring.partitionFor(name)));
+    expect(names.length).toBeGreaterThan(5);
+    const readAll = (cache: Cache<string>) =>
+      Promise.all(names.map((name) => cache.getOrSet(name, () => value, options)));
+    await settle(readAll(caches[2]!));
+    await wait(4_000);
+    nodes[2]!.process.pause();
+    for (const cache of [caches[0], caches[1]!, caches[0]]) {
+      const read = async () => expect(await readAll(cache)).toEqual(names.map(() => value));
+      expect(await durationOf(read)).toBeLessThan(25);
+    }
+  });
+
   test("the last write before a pause is readable at the replica", async () => {
     const { caches, durationOf, nodes, store, wait, warm } = await start(4, { threads });
     await warm(caches[1]);

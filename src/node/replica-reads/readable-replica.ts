@@ -12,7 +12,7 @@ import { Keyspace } from "../../engine/keyspace/keyspace.ts";
 import { Code, type Request } from "../../engine/keyspace/operation.ts";
 import { execute } from "../../engine/operations/execute.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
-import { Type, typeOf } from "../../storage/extension.ts";
+import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import type { Key } from "../../storage/span.ts";
 import { CachedBuckets } from "../near/cached-buckets.ts";
 import type { NearReader, Tracked } from "../near/near-reader.ts";
@@ -143,9 +143,13 @@ export class ReadableReplica implements ReplicaReads {
     const ref = access.locate(hash, key);
     // A marker may have removed the entry. One that has only hidden it makes it count as expired.
     if (ref === 0) return this.#markerLsn <= this.#visible;
-    return (
-      typeOf(access.flagsOf(ref)) === Type.string && !access.isExpired(ref, wallMs) && !access.isSliding(ref)
-    );
+    const flags = access.flagsOf(ref);
+    // A negative entry always counts as expired.
+    const isOver =
+      (flags & Flag.nothing) === 0
+        ? access.isExpired(ref, wallMs)
+        : access.isStale(ref, wallMs) || access.isGone(ref, wallMs);
+    return typeOf(flags) === Type.string && !isOver && !access.isSliding(ref);
   }
 
   #isDirty(hash: number): boolean {

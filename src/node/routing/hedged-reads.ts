@@ -5,10 +5,12 @@
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
-import { readCodeOf } from "../../engine/operations/types/loads.ts";
+import { foundOf } from "../../engine/operations/types/entries.ts";
+import { acceptsHit, hitOf } from "../../engine/operations/types/loads.ts";
 import type { Ring } from "../../ring/ring.ts";
+import { Type, typeOf } from "../../storage/extension.ts";
 import { recordSizeBytes } from "../protocol/frame-wire.ts";
-import type { ReplicaReader } from "../replica-reads/replica-reader.ts";
+import { isReplicaRead, type ReplicaReader } from "../replica-reads/replica-reader.ts";
 import type { Frame, Sendable } from "./frame.ts";
 import type { Lane } from "./lane.ts";
 
@@ -22,6 +24,8 @@ const medianStep = 0.02;
 const creditMax = 32;
 const creditPerRound = 0.5;
 const creditPerMs = 0.01;
+/** The wait for another chance if the budget is spent or the replicas are late too. A throttled node answers within it. */
+const postponedMs = 100;
 
 /** What a hedge needs of a `RoutedOperation`. */
 export interface Hedged {
@@ -62,12 +66,11 @@ export class HedgedReads {
   /** Starts watching a read. Undefined if no replica could answer it. */
   watch(operation: Hedged, nowMs: number): Hedge | undefined {
     const { request, partition } = operation;
-    const code = readCodeOf(request);
-    const isRead = code === Code.get || code === Code.find || code === Code.nearFind || code === Code.exists;
+    const isRead = acceptsHit(request) || request.code === Code.nearFind || isReplicaRead(request);
     const hasReplicas = (this.#context.ring.map.assignments[partition]?.replicas.length ?? 0) > 0;
     if (!isRead || request.keys.length !== 1 || !hasReplicas || this.#context.replicas?.isOn !== true)
       return undefined;
-    const hedge = new Hedge(this.#context, operation);
+    const hedge = new Hedge(this.#context, operation, nowMs);
     this.#add(hedge, nowMs);
     return hedge;
   }
@@ -75,7 +78,7 @@ export class HedgedReads {
   /** `nowMs` is given if the read was answered by another node. */
   ended(hedge: Hedge, nowMs: number | undefined): void {
     if (nowMs !== undefined)
-      this.#medianMs += Math.sign(nowMs - hedge.sinceMs - this.#medianMs) * this.#medianMs * medianStep;
+      this.#medianMs += Math.sign(nowMs - hedge.readAtMs - this.#medianMs) * this.#medianMs * medianStep;
     hedge.isOver = true;
     if (!hedge.isWatched || --this.#unanswered > 0) return;
     this.#credit = Math.min(this.#credit + creditPerRound, creditMax);
@@ -121,18 +124,29 @@ export class HedgedReads {
     this.#credit = Math.min(this.#credit + earned, creditMax);
     this.#creditedAtMs = nowMs;
     const mayAsk = this.#credit >= 1;
+    const isDue = (hedge: Hedge): boolean => !hedge.areAllSilent || nowMs - hedge.readAtMs >= postponedMs;
+    const { due = [], postponed } = Object.groupBy(late, (hedge) =>
+      mayAsk && isDue(hedge) ? "due" : "postponed",
+    );
     if (mayAsk && late.length > 0) this.#credit--;
     for (const hedge of late) hedge.isWatched = false;
-    for (const hedge of late) {
-      if (!hedge.isOver) hedge.late(mayAsk);
-      if (!hedge.isOver && hedge.hasAlternative) this.#add(hedge, nowMs);
-    }
+    for (const hedge of due) hedge.late(true);
+    for (const hedge of postponed ?? []) hedge.late(false);
+    this.#watchAgain(due);
+    if (postponed !== undefined) this.#context.runtime.after(postponedMs, () => this.#watchAgain(postponed));
+  }
+
+  #watchAgain(hedges: readonly Hedge[]): void {
+    const nowMs = this.#context.runtime.monotonicMs();
+    for (const hedge of hedges) if (!hedge.isOver && hedge.hasAlternative) this.#add(hedge, nowMs);
   }
 }
 
 /** One read's attempts at the replicas, each of which is asked at most once. */
 export class Hedge implements Sendable {
   readonly operation: Hedged;
+  readonly readAtMs: number;
+  /** When the present attempt began, or was last found late. */
   sinceMs = 0;
   readonly isWrite = false;
   readonly sequence = 0;
@@ -151,9 +165,10 @@ export class Hedge implements Sendable {
   /** The IDs of the nodes that are still to be asked, the next one last. Undefined before the first attempt. */
   #untried: string[] | undefined;
 
-  constructor(context: HedgeContext, operation: Hedged) {
+  constructor(context: HedgeContext, operation: Hedged, readAtMs: number) {
     this.#context = context;
     this.operation = operation;
+    this.readAtMs = readAtMs;
   }
 
   get partition(): number {
@@ -170,39 +185,50 @@ export class Hedge implements Sendable {
 
   /** Whether another node can be asked if the present attempt is late. */
   get hasAlternative(): boolean {
-    return this.frame !== undefined && this.#untried!.length > 0;
+    return this.#untried === undefined || (this.frame !== undefined && this.#untried.length > 0);
+  }
+
+  /** Whether none of the nodes that could be asked is likely to answer soon. */
+  get areAllSilent(): boolean {
+    return this.#holders.every((id) => this.#isSilent(id));
+  }
+
+  /** A former owner is listed first, and is the likeliest to be dropped. */
+  get #holders(): readonly string[] {
+    const { owner, replicas } = this.#context.ring.map.assignments[this.partition]!;
+    // The owner can answer a read that only waits for the caller's writes of other keys.
+    return this.operation.isBehind ? [owner, ...replicas] : replicas;
   }
 
   /** Ends with a call of `answered` or `notAnswered`, perhaps in this tick. */
   start(): void {
     const { ring, runtime } = this.#context;
-    const { owner, replicas } = ring.map.assignments[this.partition]!;
     this.request = plainReadOf(this.operation.request as Operation);
     this.atReplica = this.operation.passedSelectors();
     this.deadlineAtMs = runtime.monotonicMs() + ring.config.requestDeadlineMs;
-    // A former owner is listed first, and is the likeliest to be dropped.
-    // The owner can answer a read that only waits for the caller's writes of other keys.
-    const holders = this.operation.isBehind ? [owner, ...replicas] : replicas;
-    const inOrder = holders.toSorted((a, b) => Number(a === ring.nodeId) - Number(b === ring.nodeId));
+    const rankOf = (id: string): number => Number(id === ring.nodeId) - Number(this.#isSilent(id));
+    const inOrder = this.#holders.toSorted((a, b) => rankOf(a) - rankOf(b));
     this.#untried = this.atReplica === undefined ? [] : inOrder;
     this.#askNext();
   }
 
   /** Either the owner or a replica has taken too long. */
   late(mayAsk: boolean): void {
+    if (this.isOver) return;
     (this.hasStarted ? this.frame : this.operation.frame)?.markLate();
     if (mayAsk && !this.hasStarted) this.start();
     else if (mayAsk && this.hasAlternative) this.#askNext();
-    else this.#untried = [];
     this.operation.notAnswered();
   }
 
   done(_number: number, result: Result, node?: string): void {
     this.frame = undefined;
     if (this.isOver) return;
-    // Only the owner can let a caller load a missing value.
-    if (result === null && this.operation.request.code === Code.load) this.operation.notAnswered();
-    else this.operation.answered(result, node);
+    const { request } = this.operation;
+    if (request.code !== Code.load) this.operation.answered(result, node);
+    else if (isFreshString(result)) this.operation.answered(hitOf(request, result), node);
+    // Only the owner can let a caller load a value.
+    else this.operation.notAnswered();
   }
 
   refused(): void {
@@ -226,26 +252,29 @@ export class Hedge implements Sendable {
 
   close(): void {}
 
+  #isSilent(id: string): boolean {
+    return this.#context.laneTo(id)?.isSilent === true;
+  }
+
   #askNext(): void {
     const { replicas, ring } = this.#context;
     const id = this.#untried!.pop();
     const lane = id === undefined ? undefined : this.#context.laneTo(id);
     if (id === undefined) this.operation.notAnswered();
     else if (id === ring.nodeId) replicas!.read(this.request, this.partition, this.atReplica!, this);
-    else if (lane === undefined || lane.isSilent || !ring.relay.reaches(lane.owner)) this.#askNext();
+    else if (lane === undefined || !ring.relay.reaches(lane.owner)) this.#askNext();
     else lane.add(this, recordSizeBytes(this.request, undefined, "") + 1 + 4 * this.atReplica!.length, true);
   }
 }
 
+function isFreshString(result: Result): boolean {
+  const found = foundOf(result);
+  return found !== undefined && !found.isStale && typeOf(found.flags) === Type.string;
+}
+
 /** The same read, without its load and its near-cache session. */
-function plainReadOf(request: Operation): Operation {
-  const code = readCodeOf(request) as Code;
-  const flags = request.code === Code.load ? 0 : request.flags;
-  return {
-    code: code === Code.nearFind ? Code.find : code,
-    keys: request.keys,
-    values: [],
-    numbers: [],
-    flags,
-  };
+function plainReadOf({ code, keys, flags }: Operation): Operation {
+  const read = { keys, values: [], numbers: [] };
+  if (code === Code.load) return { ...read, code: Code.find, flags: 0 };
+  return { ...read, code: code === Code.nearFind ? Code.find : code, flags };
 }

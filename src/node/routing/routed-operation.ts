@@ -216,7 +216,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
 
   /** Asks a replica before the owner, if that is still to be tried. */
   #asksReplica(): boolean {
-    if (this.#hedge?.isWatched !== true || this.#hedge.hasStarted) return false;
+    if (this.#hedge?.isWatched !== true || this.#hedge.hasStarted || this.#hedge.areAllSilent) return false;
     this.#enter("hedged");
     this.#hedge.start();
     return true;

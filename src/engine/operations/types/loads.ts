@@ -84,7 +84,7 @@ const noHolder = [spanOf(noBytes)];
 
 /**
  * Combines a `get`, `find` or `nearFind` with the load that would follow its miss. A hit has the result of the read, as
- * does any answer from a replica. {@link isLoaded} tells the results apart.
+ * does any answer from this node's replica. {@link isLoaded} tells the results apart.
  */
 export function readOrLoadOf(read: Operation, { call, lifeMs, eager }: LoadTerms): Operation {
   const { code, keys } = read;
@@ -210,9 +210,18 @@ export const load: Execute = (space, request) => {
   const entry = space.find(key);
   if (flags === forced || entry === undefined || entry.isStale || isDueForRefresh(space, entry, eager))
     return beginOrJoin(space, request, entry);
-  const found = resultOf(space, entry, reader < 0 ? -1 : space.readers?.register(reader, key));
-  return flags === afterFind ? found : [Status.hit, 0, 0, found];
+  return hitOf(request, resultOf(space, entry, reader < 0 ? -1 : space.readers?.register(reader, key)));
 };
+
+/** Whether the request is a load that any fresh entry can answer, with {@link hitOf}. */
+export function acceptsHit(request: Request): boolean {
+  return request.code === Code.load && (request.flags === 0 || request.flags >= afterGet);
+}
+
+/** The result of a load for the result of a `find`. */
+export function hitOf({ flags }: Operation, found: Result): Result {
+  return flags === afterFind ? found : [Status.hit, 0, 0, found];
+}
 
 function beginOrJoin(
   space: Keyspace,
