@@ -90,6 +90,15 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     },
   );
 
+  test("replicas answer a batch of values that don't fit in one reply", async () => {
+    const { caches, cluster, durationOf, nodes, settle, wait } = await start(3, { threads });
+    const client = cluster.start("c1", "client");
+    await settle(caches[0].setMany(keys.map((key) => [key, "v".repeat(300_000)])));
+    await wait(3_000);
+    nodes[2]!.process.pause();
+    expect(await durationOf(() => client.library!.getMany(keys))).toBeLessThan(500);
+  });
+
   test("a replica that was late is still asked while the owner is paused", async () => {
     const { cluster, durationOf, nodes, settle, wait } = await start(3, { threads, near: undefined });
     const client = cluster.start("c1", "client");

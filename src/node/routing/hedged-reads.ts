@@ -10,6 +10,7 @@ import { acceptsHit, hitOf } from "../../engine/operations/types/loads.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import { recordSizeBytes } from "../protocol/frame-wire.ts";
+import { AnswerCode } from "../protocol/wire.ts";
 import { isReplicaRead, type ReplicaReader } from "../replica-reads/replica-reader.ts";
 import type { Frame, Sendable } from "./frame.ts";
 import type { Lane } from "./lane.ts";
@@ -142,7 +143,7 @@ export class HedgedReads {
   }
 }
 
-/** One read's attempts at the replicas, each of which is asked at most once. */
+/** One read's attempts at the replicas. */
 export class Hedge implements Sendable {
   readonly operation: Hedged;
   readonly readAtMs: number;
@@ -231,7 +232,9 @@ export class Hedge implements Sendable {
     else this.operation.notAnswered();
   }
 
-  refused(): void {
+  refused(code?: number): void {
+    // The frame has used up its time or its size. Only a frame can carry this read, so it goes into the next one.
+    if (code === AnswerCode.alone) this.#untried!.push(this.frame!.owner.id);
     this.frame = undefined;
     if (!this.isOver) this.#askNext();
   }

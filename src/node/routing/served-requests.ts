@@ -130,8 +130,8 @@ class ServedRequests implements Listener {
     const { partition, request } = this.#sent[i]!;
     const refused = (): void => this.#refuse(i, AnswerCode.notOwner);
     const done = (_: number, result: Result): void => this.done(i, result);
-    // A congested link would only hold the result, and the owner's answer is still to come.
-    if (!this.#responder.message.hasRoom(atomicBatchSizeBytesMax) || !isReplicaRead(request)) refused();
+    if (!isReplicaRead(request)) refused();
+    else if (!this.#responder.message.hasRoom(atomicBatchSizeBytesMax)) this.#wait(i, 0, roomMs);
     else this.#router.replicas!.read(request, partition, selectors, { done, refused });
   }
 
