@@ -20,7 +20,7 @@ const briefWebRows = "exact|users|tuned|8 workers";
 const published = {
   web: ["--rounds", "3", "--delay", "--only", `4 workers|visits|${briefWebRows}`, "--brief", briefWebRows],
   fleet: ["--rounds", "3", "--seconds", "3", "--only", "^sharedCache, (3|8) .*(writes|flight)|kill"],
-  neighbours: ["--rounds", "3"],
+  neighbours: ["--rounds", "1"],
   applications: ["--rounds", "5", "--seconds", "4"],
   "query-cache": ["--rounds", "3"],
   libraries: ["--rounds", "3", "--only", "^(rate limiter, 50|broadcast, 10) a second: (CPU per call|p50)$"],

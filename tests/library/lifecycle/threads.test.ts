@@ -1,5 +1,6 @@
 /** A process that uses the cache in several threads, or runs several nodes, loses nothing when it ends. */
 import { mkdtempSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -131,7 +132,9 @@ describe("workers that use the main thread's node", () => {
     const preload = new URL("threads-preload.mjs", import.meta.url).href;
     const app = startApp({}, ["sh", "-c", `OPTIONS="$2" NODE_OPTIONS=--import=${preload} exec "$0" "$@"`]);
     const peer = await startPeer();
-    await app.run(0, `(await import("pino")).pino({ transport: { target: "pino-pretty" } }).info("logged")`);
+    // pino resolves a name from its caller's file, which evaluated code doesn't have.
+    const transport = { target: createRequire(import.meta.url).resolve("pino-pretty") };
+    await app.run(0, `(await import("pino")).pino(${JSON.stringify({ transport })}).info("logged")`);
     await app.until(() => app.stdout.includes("logged") || undefined, "the log line", 60_000);
     expect(app.stdout.match(/preloaded/g)).toHaveLength(2);
     await peer.fill(entries);
