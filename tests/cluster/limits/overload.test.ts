@@ -12,10 +12,10 @@ import { BulkHttpClient, BulkRedisClient, type Command } from "./overload.ts";
 
 const containerMb = Math.round(1.1 * 128 + 64 + 200);
 /**
- * `ulimit -d` needs no privileges, unlike a cgroup. It also counts pages that are never touched, such as thread stacks and
- * the padding of large buffers, so the exact bound is checked as VmHWM.
+ * `ulimit -d` needs no privileges, unlike a cgroup. It also counts pages that are never touched, so the exact bound is
+ * checked as VmHWM. V8 maps 512 MB as writable for compiled code; thread stacks and the padding of large buffers are the rest.
  */
-const untouchedMb = 320;
+const untouchedMb = 512 + 320;
 const launcher = ["sh", "-c", `ulimit -d ${(containerMb + untouchedMb) * 1024} && exec "$0" "$@"`];
 const large = Buffer.alloc(16 * 1024 * 1024, "v");
 const medium = large.subarray(0, 100_000);
