@@ -112,7 +112,8 @@ function executeAtomicBatch(space: Keyspace, batch: AtomicBatch): Result[] {
     }
     if (savepoint !== undefined && isOverLimit(result) && savepoint.rollBack()) return [0, result];
     // In a read-only batch the bytes don't move, so only the span, which is reused, must be copied.
-    if (isReadOnly && result instanceof Span)
+    // A gathered value must stay marked as `isOwn`, or its reader wouldn't free it.
+    if (isReadOnly && result instanceof Span && !result.isOwn)
       results.push(new Span().of(result.bytes, result.from, result.to));
     else results.push(detached(result));
     if (part.code === Code.guard && result !== 1) break;
