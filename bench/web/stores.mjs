@@ -20,6 +20,12 @@ local count = redis.call("INCR", KEYS[1])
 if count == 1 then redis.call("EXPIRE", KEYS[1], ARGV[1]) end
 return {count, redis.call("PTTL", KEYS[1])}`;
 const invalidateScript = `return redis.call("DEL", KEYS[1], unpack(redis.call("SMEMBERS", KEYS[1])))`;
+const replaceSessionScript = `
+local stored = redis.call("GET", KEYS[1])
+if not stored then return false end
+local metadata = cjson.decode(stored).__fastifySessionMetadata
+if (metadata and metadata.generation or ARGV[1]) ~= ARGV[2] then return false end
+return redis.call("SET", KEYS[1], ARGV[3], "EX", ARGV[4])`;
 
 /** @type {(settings: Settings) => Promise<Store>} */
 async function ringcacheStore({ release, coordination, tolerance }) {
@@ -48,6 +54,7 @@ async function redisStore({ port }, disableTouch = false) {
   const redis = new Redis({ host: "127.0.0.1", port, enableAutoPipelining: true });
   redis.defineCommand("count", { numberOfKeys: 1, lua: countScript });
   redis.defineCommand("invalidate", { numberOfKeys: 1, lua: invalidateScript });
+  redis.defineCommand("replaceSession", { numberOfKeys: 1, lua: replaceSessionScript });
   // connect-redis expects node-redis. This lets its commands share the pipeline of all others.
   const client = {
     get: (key) => redis.get(key),
@@ -55,8 +62,17 @@ async function redisStore({ port }, disableTouch = false) {
     expire: (key, seconds) => redis.expire(key, seconds),
     del: (keys) => redis.del(keys),
   };
+  const store = new RedisStore({ client, disableTouch });
+  // @fastify/session requires this method, which connect-redis lacks.
+  store.compareAndSet = (id, generation, session, done) =>
+    redis
+      .replaceSession(store.prefix + id, id, generation, JSON.stringify(session), store.ttl)
+      .then(
+        (reply) => done(reply === null ? Object.assign(new Error("changed"), { code: "ENOENT" }) : null),
+        done,
+      );
   return {
-    session: { store: new RedisStore({ client, disableTouch }) },
+    session: { store },
     async rateLimit(subject) {
       const [count] = await redis.count(`limit:${subject}`, windowSeconds);
       return { allowed: count <= limit };
@@ -104,6 +120,7 @@ async function nullStore() {
   const store = Object.assign(new expressSession.Store(), {
     get: (user, done) => done(null, { cookie: { ...cookie }, user }),
     set: (_id, _session, done) => done(),
+    compareAndSet: (_id, _generation, _session, done) => done(),
     touch: (_id, _session, done) => done(),
     destroy: (_id, done) => done(),
   });
