@@ -147,7 +147,7 @@ class HttpServer {
         isInsecure,
         hosts: new KnownHosts(service, hosts, isInsecure),
       }),
-      bodies: new BodyReader({ ...limits, runtime, budget, isTraced: options.spans !== undefined }),
+      bodies: new BodyReader({ ...limits, budget, isTraced: options.spans !== undefined }),
       budget,
       batcher: new ResponseBatcher(runtime, log),
       streams,

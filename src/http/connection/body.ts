@@ -5,7 +5,6 @@ import type { IncomingMessage } from "node:http";
 import type { Readable } from "node:stream";
 import { createUnzip, type Unzip } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
-import type { Runtime } from "../../base/runtime.ts";
 import { keySizeBytesMax, valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { mediumBytesMax, unclaimedBytesMax } from "../../net/admission.ts";
 import { type BufferBudget, unreportedBytesMax } from "../../net/buffer-budget.ts";
@@ -20,16 +19,10 @@ export interface BodySink {
   add(chunk: Buffer): void;
 }
 
-/**
- * The number of body chunks processed per tick. A client could block the event loop by sending each byte as a
- * chunk.
- */
-const chunksAtOnce = 1_000;
 /** Of a JSON body, little more than a key and a value is kept. */
 const keptBytesMax = valueSizeBytesMax + keySizeBytesMax;
 
 export interface BodyReaderOptions {
-  readonly runtime: Runtime;
   /** Larger bodies fail with BODY_TOO_LARGE. */
   readonly bodySizeBytesMax: number;
   readonly budget: BufferBudget;
@@ -74,7 +67,7 @@ export class BodyReader {
    * refused, after which the rest is discarded. It is not called if the client disconnects before the end.
    */
   read(req: IncomingMessage, sink: BodySink, callback: (error: RingcacheError | undefined) => void): void {
-    const { runtime, budget, isTraced } = this.#options;
+    const { budget, isTraced } = this.#options;
     const done = isTraced ? AsyncResource.bind(callback) : callback;
     const announced = this.refusalByHeaders(req);
     if (announced) {
@@ -83,7 +76,6 @@ export class BodyReader {
       return;
     }
     const connection = connectionOf(req.socket);
-    let chunks = 0;
     let sizeBytes = 0;
     let reportedBytes = 0;
     let claimedBytes = unclaimedBytesMax;
@@ -107,9 +99,6 @@ export class BodyReader {
       if (!settled && Math.min(sizeBytes + chunk.length, keptBytesMax) > claimedBytes) {
         claimedBytes = expectedBytesOf(req, sizeBytes + chunk.length);
         pauseUntilAdmitted(req, body, claimedBytes);
-      } else if (++chunks % chunksAtOnce === 0) {
-        body.pause();
-        runtime.soon(() => body.resume());
       }
       if (settled) return;
       sizeBytes += chunk.length;
