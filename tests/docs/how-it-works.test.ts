@@ -7,6 +7,8 @@ import { projectOf, RecipeProcess } from "./recipes/recipe-process.ts";
 /** Returns the names of the events that get listeners during `setup`, and of the functions that it replaces. */
 async function changesOf(setup: string, env: string[] = []): Promise<string[]> {
   const project = projectOf(`import { Module } from "node:module"; import pg from "pg";
+    // Loading this module makes Node.js wrap its own process.chdir.
+    import "node:worker_threads";
     const functionsOf = (object) => Object.entries(Object.getOwnPropertyDescriptors(object))
       .filter(([, { value }]) => typeof value === "function").map(([name, { value }]) => [name, value]);
     const observe = () => [

@@ -1,6 +1,6 @@
 /** Tests in virtual time which operations wait for slot locks and reservations, and for how long. */
 import { beforeEach, expect, test } from "vitest";
-import { Code, ofKey, operation } from "../../src/engine/keyspace/operation.ts";
+import { Code, ofKey, operation, setOf } from "../../src/engine/keyspace/operation.ts";
 import { RedisClient } from "../simulation/clients/redis-client.ts";
 import { Cluster, type ClusterNode, leaseMs, redisPort } from "../simulation/cluster.ts";
 import { Simulation } from "../simulation/fakes/sim-runtime.ts";
@@ -96,9 +96,12 @@ test.each<[string, (node: ClusterNode) => Promise<unknown>]>([
   ["the library's set", ({ library }) => library!.set(k1, "new")],
   ["the library's clear", ({ library }) => library!.clear()],
   ["the library's invalidateTag", ({ library }) => library!.invalidateTag("tag")],
-])("%s waits for a lock, on the owner and on another node", async (_name, run) => {
+])("%s waits for a lock, on the owner and on another node", async (name, run) => {
   await soon(n1.library!.set(k1, "old", { tags: ["tag"] }));
   const held = await hold(n3, k1);
+  // Until the first write, a replica may answer the library's reads, which then precede the transaction.
+  if (name.startsWith("the library's get"))
+    await soon(held.execute(setOf(Buffer.from(k1), Buffer.from("old"), 0)));
   const results: unknown[] = [];
   const running = [n1, n2].map(async (node) => results.push(await run(node)));
   await wait(soonMs);

@@ -25,6 +25,7 @@ import { Span } from "../../storage/span.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
+import type { CacheNode } from "../node.ts";
 import { decodeRequest } from "../protocol/wire.ts";
 import { PartitionOrder } from "./key-order.ts";
 
@@ -85,6 +86,13 @@ describe.each([
     beforeAll(async () => {
       spans = isTraced ? new RecordedSpans() : undefined;
       own = await MemoryCluster.start({}, 3, { spans: spans && (await findSpans(silentLog)) });
+      // A request that meets a handover is sent again.
+      const isStable = ({ ring }: CacheNode): boolean =>
+        ring.map.assignments.every(
+          ({ owner, incoming }, partition) =>
+            incoming === "" && own.nodes.find(({ nodeId }) => nodeId === owner)!.ring.serves(partition),
+        );
+      await vi.waitUntil(() => own.nodes.every(isStable), 30_000);
     });
     afterAll(async () => {
       await own.close();

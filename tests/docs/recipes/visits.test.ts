@@ -20,7 +20,8 @@ async function logIn(origin: string): Promise<{ cookie: string; key: string }> {
   const cookie = (await fetch(`${origin}/login`, { method: "POST" })).headers
     .getSetCookie()[0]!
     .split(";")[0]!;
-  return { cookie, key: /=(?:s%3A)?([^.]+)/.exec(cookie)![1]! };
+  const [, isEncoded, id] = /=(?:s:|(@fastify\/session:v1\.))([^.]+)/.exec(decodeURIComponent(cookie))!;
+  return { cookie, key: isEncoded ? JSON.parse(Buffer.from(id!, "base64url").toString())[0] : id! };
 }
 
 async function getPages(origin: string, count: number, cookie?: string): Promise<void> {

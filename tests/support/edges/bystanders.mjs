@@ -161,6 +161,8 @@ for await (const line of createInterface({ input: process.stdin })) {
     isWatching = true;
     console.log("{}");
   } else if (line === "end") {
+    // A short attack can fall between two operations.
+    while (operations === 0) await pause(thinkMs);
     isWatching = false;
     const lost = await missing();
     console.log(

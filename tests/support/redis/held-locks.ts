@@ -1,6 +1,7 @@
 import type { Request } from "../../../src/engine/keyspace/operation.ts";
 import type { CacheNode } from "../../../src/node/node.ts";
 import { LockScope } from "../../../src/node/transactions/lock-scope.ts";
+import { Via } from "../../../src/telemetry/metrics/operations.ts";
 import { type Plain, plain } from "../node/ask.ts";
 
 export interface HeldLocks {
@@ -14,7 +15,7 @@ export function holdLocks(node: CacheNode, ...keys: string[]): Promise<HeldLocks
   for (const key of keys) scope.addKey(Buffer.from(key));
   return new Promise((locked, failed) => {
     const running = node.transactions.run(
-      { scope, execute: (request, done) => node.execute(request, done) },
+      { scope, execute: (request, done) => node.execute(request, done, undefined, Via.redis) },
       (transaction) => {
         const execute = (request: Request): Promise<Plain> =>
           new Promise((resolve, reject) =>
