@@ -164,6 +164,26 @@ describe("the HTTP server", () => {
     client.close();
   });
 
+  it("serves other clients while one sends a body in one-byte chunks", async () => {
+    const count = 10_000_000;
+    const [one, other] = [new RawClient(http.port), new RawClient(http.port)];
+    const head = "PUT /entries/k HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let isOver = false;
+    const sent = one.send(`${head}${"1\r\nx\r\n".repeat(count)}0\r\n\r\n`);
+    const stored = one.answer().then(({ status }) => {
+      isOver = true;
+      return status;
+    });
+    let answered = 0;
+    for (; !isOver; answered++) {
+      await other.send(get("k"));
+      await other.answer();
+    }
+    await sent;
+    expect(await stored).toBe(200);
+    expect(answered).toBeGreaterThan(10);
+  });
+
   it("accepts chunked bodies", async () => {
     const chunks = ['{"key":', '"k","va', 'lue":"v"}'].map((c) => `${c.length.toString(16)}\r\n${c}\r\n`);
     const request = `POST /set HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n${chunks.join("")}0\r\n\r\n`;
