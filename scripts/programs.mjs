@@ -62,6 +62,8 @@ export const programs = {
   },
   // The oldest supported server, and a recent one with an extension that has settings.
   "postgres-13": { isExtended: true, conda: "postgresql=13", aliases: [condaServer("postgres-13")] },
+  // The last server that hides the rows of a MERGE beside another write from triggers.
+  "postgres-17.7": { isExtended: true, conda: "postgresql=17.7", aliases: [condaServer("postgres-17.7")] },
   pgvector: { isExtended: true, conda: "postgresql pgvector", aliases: [condaServer("pgvector")] },
   "postgres-postgis": {
     isExtended: true,
@@ -73,6 +75,12 @@ export const programs = {
     unpack: ["pgbouncer"],
     unpackDependencies: /^lib(?!.*perl)/,
     brew: ["pgbouncer"],
+  },
+  pgpool: {
+    variable: "PGPOOL",
+    unpack: ["pgpool2"],
+    unpackDependencies: /^lib(?!.*perl)/,
+    brew: ["pgpool-ii"],
   },
   nginx: { variable: "NGINX", unpack: ["nginx"], brew: ["nginx"] },
   prometheus: { variable: "PROMETHEUS", unpack: ["prometheus"], brew: ["prometheus"] },

@@ -1,4 +1,4 @@
-/** A private PostgreSQL server or PgBouncer, on a free port and in a temporary folder. */
+/** A private PostgreSQL server, PgBouncer or Pgpool-II, on a free port and in a temporary folder. */
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -273,6 +273,43 @@ export async function startPgBouncer(
     },
     async stop() {
       await folder.end("SIGKILL");
+      folder.remove();
+    },
+  };
+}
+
+/** Starts Pgpool-II, which sends all the SELECTs that it balances to one of the two servers. */
+export async function startPgpool(
+  primary: PostgresServer,
+  standby: PostgresServer,
+  readsFrom: "primary" | "standby",
+) {
+  const folder = new ServerFolder("pgpool");
+  const port = await freePort();
+  const backends = Object.entries({ primary, standby }).flatMap(([name, server], i) => [
+    `backend_hostname${i} = '127.0.0.1'`,
+    `backend_port${i} = ${server.port}`,
+    `backend_weight${i} = ${name === readsFrom ? 1 : 0}`,
+  ]);
+  const config = [
+    "backend_clustering_mode = 'streaming_replication'",
+    "listen_addresses = '127.0.0.1'",
+    `port = ${port}`,
+    `pcp_port = ${await freePort()}`,
+    ...["socket_dir", "pcp_socket_dir", "logdir"].map((name) => `${name} = '${folder.path}'`),
+    `pid_file_name = '${folder.path}/pgpool.pid'`,
+    `pool_passwd = '${folder.write("pool_passwd", `app:TEXT${password}\n`)}'`,
+    "num_init_children = 16",
+    "sr_check_user = 'app'",
+    "sr_check_database = 'app'",
+    ...backends,
+  ];
+  const file = folder.write("pgpool.conf", `${config.join("\n")}\n`);
+  await folder.start(["-n", "-f", file, "-F", folder.write("pcp.conf", "")], /successfully started/);
+  return {
+    url: urlOf(port),
+    async stop() {
+      await folder.end("SIGQUIT");
       folder.remove();
     },
   };
