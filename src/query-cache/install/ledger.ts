@@ -38,8 +38,9 @@ interface Row extends LedgerEntry {
 export const windowMs = 10_000;
 /** A row outlasts a restart of its application, but its figures count only while they are renewed. */
 const lifeMs = { row: 180_000, figures: 2.5 * windowMs };
-const dayMs = 86_400_000;
-const banMs = backoff({ firstMs: 60_000, maxMs: dayMs });
+const banMs = backoff({ firstMs: 60_000, maxMs: 86_400_000 });
+/** A removal this long after a ban's end starts the count again. A table that never pays takes up to ten minutes to be asked for. */
+const countLifeMs = 900_000;
 const isLedgerSql = "xid = '1' AND head->>'format' = '1'";
 const nowMsSql = "date_part('epoch', now()) * 1000";
 
@@ -93,8 +94,7 @@ export class Ledger {
     this.#leadMs = nowMs - this.#runtime.monotonicMs();
     for (const [table, ban] of rows.flatMap(({ bans }) => Object.entries(bans)))
       if (ban.at_ms > (this.#bans.get(table)?.at_ms ?? 0)) this.#bans.set(table, ban);
-    // After a day without a removal, the next ban is short again.
-    for (const [table, ban] of this.#bans) if (endOf(ban) + dayMs < nowMs) this.#bans.delete(table);
+    for (const [table, ban] of this.#bans) if (endOf(ban) + countLifeMs < nowMs) this.#bans.delete(table);
     this.others = rows
       .filter(({ process, at_ms }) => process !== this.#process && nowMs - at_ms < lifeMs.row)
       .map((row) => (nowMs - row.at_ms < lifeMs.figures ? row : { ...row, figures: {} }));
