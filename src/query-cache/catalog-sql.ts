@@ -1,5 +1,5 @@
 /** Queries of PostgreSQL's catalog: which tables have working triggers, and whether any of that has changed. */
-import { missesMerges, type Objects } from "./objects.ts";
+import { isRetired, missesMerges, type Objects } from "./objects.ts";
 import { digest, textArray } from "./sql.ts";
 
 /** A table with all its partitions or children, which are called its members. */
@@ -46,9 +46,9 @@ export interface CatalogColumn {
 /** A query for ringcache's triggers, with the columns that each logs. `tgtype` is a bit mask with one bit per event. */
 export function triggersSql({ triggerFunctions }: Objects): string {
   return `SELECT t.oid, t.xmin, tgrelid, tgname, tgfoid, tgtype,
-      tgenabled = 'A' AND tgtype IN (4, 8, 16, 32) AND tgqual IS NULL AS is_enabled,
+      tgenabled = 'A' AND tgtype IN (4, 8, 16, 32) AS is_enabled,
       convert_from(nullif(btrim(tgargs, decode('00', 'hex')), ''), getdatabaseencoding())::jsonb AS columns
-    FROM pg_trigger t WHERE tgfoid = ANY (ARRAY(${triggerFunctions}))`;
+    FROM pg_trigger t WHERE tgfoid = ANY (ARRAY(${triggerFunctions})) AND NOT ${isRetired}`;
 }
 
 /** An expression for the names of the columns in a table's primary key. */

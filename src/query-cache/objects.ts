@@ -21,8 +21,15 @@ export function isCurrentSql(source: string): string {
 export const missesMerges: string = `(strpos(prosrc, 'PG_CONTEXT') = 0 AND current_setting('server_version_num')::int >= 150000
   AND tgrelid IN (SELECT partrelid FROM pg_partitioned_table))`;
 
+/** An SQL condition on one of ringcache's triggers: `"auto"` has turned it off, so it counts as absent. See `retireSql`. */
+export const isRetired = "tgqual IS NOT NULL";
+
 /** An expression for the server's start time, in microseconds. */
 export const serverStart = "floor(date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint";
+
+/** An expression for the server's start time and the database's OID, with which {@link Objects.origin} begins. */
+export const originSql: string = `(SELECT pg_catalog.concat(${serverStart}, '/', oid, '/')
+  FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())`;
 
 /** Quoted names and SQL fragments. The URL parser admits no schema name that needs escaping. */
 export class Objects {
@@ -35,6 +42,8 @@ export class Objects {
   readonly isWorking: string;
   /** A query for the trigger functions' OIDs. */
   readonly triggerFunctions: string;
+  /** A trigger's name is this prefix plus its event. */
+  readonly triggerPrefix: string;
   /**
    * An SQL expression that changes whenever the log may have lost rows, or transaction IDs may be reused: with a restart,
    * failover or restore, and with any DDL on the log. A backend crash empties the log, so the missing head row reveals it.
@@ -53,6 +62,7 @@ export class Objects {
         AND NOT (relrowsecurity AND (relforcerowsecurity OR relowner <> proowner))
       FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = '${schema}' AND relname = '${logName}')`;
     this.triggerFunctions = `SELECT oid FROM pg_proc WHERE proname ~ '^${this.functionPrefix}'`;
+    this.triggerPrefix = `${schema.slice(0, 50)}_log_`;
     this.origin = `(SELECT concat_ws('/', ${serverStart}, d.oid, c.oid, c.xmin, n.xmin)
       FROM pg_database d, pg_class c JOIN pg_namespace n ON n.oid = relnamespace
       WHERE datname = current_database() AND c.oid = '${this.log}'::regclass)`;

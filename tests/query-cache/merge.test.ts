@@ -1,5 +1,6 @@
 /** MERGE, for which PostgreSQL fills the transition tables of a partitioned table wrongly. */
 import { beforeEach, expect, test } from "vitest";
+import { hidesMerges } from "../../src/query-cache/install/trigger-sql.ts";
 import { invalidatedBy, type Shop, useServer } from "./shop.ts";
 
 const { empty } = useServer();
@@ -78,6 +79,7 @@ test.each(["ordinary", "partitioned", "inherited"] as const)(
       "WHEN NOT MATCHED THEN INSERT VALUES (n, 12)",
       ...(version < 170_000 ? [] : ["WHEN NOT MATCHED BY SOURCE AND id = 6 THEN UPDATE SET region = 8"]),
     ];
+    const [{ hides }] = await shop.sql(`SELECT ${hidesMerges} AS hides`);
     const regions = [1, 3, 7, 8, 11, 12, 14, 16];
     const reads = regions.map((region) => ({ orders: { region } }));
     const contents = () =>
@@ -95,7 +97,7 @@ test.each(["ordinary", "partitioned", "inherited"] as const)(
       const after = await contents();
       const changed = reads.filter((_, i) => before[i].ids !== after[i].ids);
       expect(invalidated, chosen).toEqual(
-        layout === "partitioned" && chosen.includes("UPDATE") ? reads : changed,
+        hides || (layout === "partitioned" && chosen.includes("UPDATE")) ? reads : changed,
       );
     }
   },

@@ -76,10 +76,36 @@ export async function openShop(server: PostgresServer, name = "app") {
   return { server, name, cache, warnings, urlFor, connect, sql, admin, open, queries: open() };
 }
 
-/** The tables with triggers. */
+/** A server of its own, with a standby that never cancels a query. */
+export async function withStandby(program = "postgres") {
+  const server = await PostgresServer.start({ program, settings: ["max_standby_streaming_delay = -1"] });
+  onTestFinished(() => server.stop());
+  const standby = await server.startStandby();
+  onTestFinished(() => standby.stop());
+  const shop = await openShop(server);
+  /** Waits until the standby has replayed everything. */
+  const replicated = async () => {
+    const [{ lsn }] = await shop.sql("SELECT pg_current_wal_lsn() AS lsn");
+    await expect
+      .poll(() => standby.sql(`SELECT WHERE pg_last_wal_replay_lsn() >= '${lsn}'`), { timeout: 20_000 })
+      .toHaveLength(1);
+  };
+  await replicated();
+  /** Starts a report that holds its table lock, but no snapshot, until the test ends. */
+  const startReport = async () => {
+    await replicated();
+    const client = new Client(standby.url).on("error", () => {});
+    await client.connect();
+    onTestFinished(() => client.end());
+    await client.query("BEGIN; TABLE products");
+  };
+  return { shop, standby, replicated, startReport };
+}
+
+/** The tables with triggers that aren't turned off. */
 export async function watched({ sql }: Shop): Promise<string[]> {
   const rows = await sql(
-    "SELECT DISTINCT tgrelid::regclass::text AS name FROM pg_trigger WHERE tgname ~ '^ringcache' ORDER BY 1",
+    "SELECT DISTINCT tgrelid::regclass::text AS name FROM pg_trigger WHERE tgname ~ '^ringcache' AND tgqual IS NULL ORDER BY 1",
   );
   return rows.map(({ name }) => name);
 }

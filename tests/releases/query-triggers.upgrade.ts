@@ -10,6 +10,7 @@ import {
   log,
   seven,
   useServer,
+  watched,
 } from "../query-cache/shop.ts";
 import { folderOf, lastRelease } from "./releases.ts";
 
@@ -82,18 +83,18 @@ test("a partitioned table is bypassed while it has triggers of 0.6.0, and MERGE 
   await sql(`CREATE TABLE orders (id int, region int) PARTITION BY LIST (region);
     CREATE TABLE east PARTITION OF orders FOR VALUES IN (1); CREATE TABLE west PARTITION OF orders DEFAULT;
     INSERT INTO orders VALUES (1, 1)`);
-  const watched = { ...tables, orders: ["id"] };
+  const listed = { ...tables, orders: ["id"] };
   const order = { orders: { id: 1 } };
-  await (await queryCachesOf("4a000d75", urlFor()))(watched).install();
-  const queries = open({ tables: watched });
+  await (await queryCachesOf("4a000d75", urlFor()))(listed).install();
+  const queries = open({ tables: listed });
   const [{ server_version_num }] = await sql("SHOW server_version_num");
   // Without MERGE, the earlier triggers miss nothing.
   if (server_version_num < 150_000) return await expectCached(queries, order);
   await expectBypassed(queries, /public.orders.*outdated.*run install/, order);
 
   // A role that can't replace the triggers could call install() before the upgrade, and still can.
-  await sql((await queryCachesOf("4a000d75", urlFor("other")))(watched).installSql());
-  await open({ url: urlFor("other"), tables: watched }).install();
+  await sql((await queryCachesOf("4a000d75", urlFor("other")))(listed).installSql());
+  await open({ url: urlFor("other"), tables: listed }).install();
 
   await queries.install();
   const merge =
@@ -227,6 +228,22 @@ test("under REPEATABLE READ, triggers don't call a prune function that 0.8.0 has
     `UPDATE ${log} SET head = jsonb_build_object('pending_at', now() - interval '31 min') WHERE xid = '0'`,
   );
   expect(await hasPruned()).toBe(true);
+});
+
+test("the last release takes triggers that are turned off for missing, and can install them again", async () => {
+  const shop = await empty();
+  const first = await attach(shop, { tables: "auto" });
+  for (const table of Object.keys(tables)) await first.cached(`TABLE ${table}`);
+  await first.queries.close();
+  const old = (await queryCachesOf(lastRelease.commit, shop.urlFor()))(tables);
+  await expectCached(old);
+  const app = await attach(shop, { tables: "auto", except: ["products"] });
+  await expect.poll(() => watched(shop), { timeout: 20_000 }).toEqual(["categories"]);
+  await app.queries.close();
+  await old.sync();
+  await expectBypassed(old, "a trigger on public.products is missing");
+  await old.install();
+  expect(await invalidatedBy(old, () => shop.sql("UPDATE products SET price = 0"))).toEqual([seven]);
 });
 
 test("a reader of the last release isn't disturbed by the ledger's rows in its log", async () => {

@@ -1,5 +1,5 @@
 /** Catalog queries for the *definitions*: the functions, operators, types, names and roles that results depend on. */
-import type { Objects } from "../objects.ts";
+import { isRetired, type Objects } from "../objects.ts";
 import { digest, literal, textArray } from "../sql.ts";
 import { Effect } from "./effect.ts";
 
@@ -52,6 +52,8 @@ const harmlessFunction =
 
 /** Objects with lower OIDs are built in. */
 const firstUserOid = 16384;
+/** A value of `pg_trigger.tgtype`. */
+const afterTruncate = 32;
 
 function isFromExtension(catalog: string, oid: string): string {
   return `EXISTS (SELECT FROM pg_depend WHERE classid = '${catalog}'::regclass AND objid = ${oid} AND deptype = 'e')`;
@@ -59,7 +61,7 @@ function isFromExtension(catalog: string, oid: string): string {
 
 function namesakes({ triggerFunctions }: Objects): string {
   return `pg_class WHERE relpersistence <> 't' AND relname = ANY (ARRAY(SELECT relname FROM pg_class
-    WHERE oid = ANY (ARRAY(SELECT tgrelid FROM pg_trigger WHERE tgfoid = ANY (ARRAY(${triggerFunctions}))))))`;
+    WHERE oid = ANY (ARRAY(SELECT tgrelid FROM pg_trigger WHERE tgfoid = ANY (ARRAY(${triggerFunctions})) AND NOT ${isRetired}))))`;
 }
 
 /** An expression that changes with the roles' memberships and attributes. It doesn't depend on the session. */
@@ -196,7 +198,7 @@ export function unloggedTablesSql(names: ReadonlySet<string>): string {
   const trees = `SELECT adbin::text FROM pg_attrdef WHERE adrelid = c.oid UNION ALL SELECT conbin::text FROM pg_constraint WHERE conrelid = c.oid
     UNION ALL SELECT concat(indexprs, indpred) FROM pg_index WHERE indrelid = c.oid`;
   return `SELECT ${targetsVersionSql(names)} AS version, to_json(ARRAY(SELECT relname FROM (SELECT relname, relkind = 'r' AND NOT (relhasrules OR relhassubclass OR relrowsecurity)
-      AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid
+      AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype <> ${afterTruncate}
         AND (NOT tgisinternal OR tgfoid::regproc::text !~ '^("RI_FKey_(check|noaction|restrict)_|unique_key_recheck$)'))
       AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND atttypid >= ${firstUserOid} AND (
         SELECT (SELECT typtype FROM pg_type WHERE oid = coalesce(nullif(t.typelem, 0), t.oid)) FROM pg_type t WHERE oid = atttypid) NOT IN ('b', 'e'))

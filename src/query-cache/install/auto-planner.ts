@@ -9,11 +9,11 @@ import { type Refusal, unwatchedBecause, unwatchedCauses } from "../refusals.ts"
 import { type AutoTables, isExcepted, keyColumnsOf, type QualifiedName } from "../tables.ts";
 import type { AutoProblems } from "./auto-problems.ts";
 import { tempFileLimitsOf } from "./install.ts";
-import { autoInstallSql, grantFunctionsSql, ownershipSql, uninstallTablesSql } from "./install-sql.ts";
+import { autoInstallSql, grantFunctionsSql, ownershipSql, retireSql } from "./install-sql.ts";
 import type { Ban, Ledger } from "./ledger.ts";
 import { outdatedSql } from "./plan-sql.ts";
 
-/** The tables of one statement, which need triggers only if all can have them, or one table that `reads` names. */
+/** The tables of one statement, which need triggers only if all can have them, or one table on which a result of `getOrSet` depends. */
 export interface TableRequest {
   readonly sqlNames: readonly string[];
   readonly isInReads: boolean;
@@ -29,8 +29,7 @@ interface Step {
 
 /** Each table adds about 0.2 ms to a check of the catalog. */
 export const tablesMax = 500;
-/** Dropping a trigger conflicts with readers too, so a busy table's lock is almost never free. They queue for this long. */
-const removalWaitMs = 50;
+const delaysStandbys = ", when no standby has a long query on it";
 
 export class AutoPlanner {
   readonly #objects: Objects;
@@ -41,7 +40,7 @@ export class AutoPlanner {
   readonly #ledger: Ledger;
   /** Why the last plan that was asked for a table couldn't give it triggers, beyond what the ledger says. */
   readonly #refusals = new Map<string, Refusal>();
-  /** The tables whose triggers were manual in the last plan, or belonged to another role. */
+  /** The tables whose triggers were manual in the last plan, belonged to another role, or couldn't be dropped. */
   #kept: readonly string[] = [];
   #watched: readonly CatalogTable[] = [];
   /** The excepted tables that had triggers in the last plan. */
@@ -87,7 +86,7 @@ export class AutoPlanner {
     const catalog = await new ChangeLog(database, objects, keyColumnsOf(sqlNames)).describe();
     // A ban commits with its removal, so this order never shows a table without either.
     await this.#ledger.read(database);
-    const { own, manual, lacks_grants } = (await database.query(ownershipSql(objects)))!;
+    const { own, manual, fixed, lacks_grants } = (await database.query(ownershipSql(objects)))!;
     const isIn = (oids: string, { members }: CatalogTable): boolean =>
       members.some((oid) => oids.includes(`"${oid}"`));
     const logged = catalog.filter(({ untracked, obstacle }) => untracked === null && obstacle === null);
@@ -100,7 +99,7 @@ export class AutoPlanner {
     for (const table of excepted)
       this.#problems.advice.set(
         table.name,
-        `it is in except but has triggers: run ${callOf("uninstall", [table])}`,
+        `it is in except but has triggers: run ${callOf("uninstall", [table])}${delaysStandbys}`,
       );
     for (const table of watched.filter((each) => each.missing_column !== null && !isIn(own!, each)))
       this.#problems.warn(
@@ -109,18 +108,31 @@ export class AutoPlanner {
       );
     const wanted = new Set(requests.flatMap((request) => this.#tablesOf(request, catalog)));
     const missing = [...wanted].filter((table) => !watched.includes(table));
-    const added = await this.#allowed(database, this.#withinLimit(missing, watched.length));
+    const mayReplace = (table: CatalogTable): boolean => {
+      if (!isIn(fixed!, table)) return true;
+      this.#problems.advice.set(
+        table.name,
+        `its triggers are outdated: run ${callOf("install", [table])}${delaysStandbys}`,
+      );
+      return false;
+    };
+    const added = await this.#allowed(
+      database,
+      this.#withinLimit(missing.filter(mayReplace), watched.length),
+    );
     for (const table of missing)
       if (!added.includes(table)) this.#refusals.set(table.name, unwatchedBecause("hasAdvice", table.name));
     const outdated = await this.#outdated(
       database,
       watched.filter((table) => isIn(own!, table)),
     );
-    this.#kept = logged.filter((table) => !isIn(own!, table) || isIn(manual!, table)).map(({ name }) => name);
+    this.#kept = logged
+      .filter((table) => !isIn(own!, table) || isIn(manual!, table) || isIn(fixed!, table))
+      .map(({ name }) => name);
     const removals = this.removalsOf(losing.filter((table) => watched.some(({ name }) => name === table)));
     const steps: Step[] = [
       ...(lacks_grants === "t" ? [{ table: "the watched tables", sql: grantFunctionsSql(objects) }] : []),
-      ...[...added, ...outdated].map((table) => ({
+      ...[...added, ...outdated.filter(mayReplace)].map((table) => ({
         table: table.name,
         sql: autoInstallSql(objects, table.name, database.target.user, !isIn(manual!, table)),
       })),
@@ -133,7 +145,7 @@ export class AutoPlanner {
     const { sql, onDone } = this.#ledger.ban(table, cause);
     return {
       table,
-      sql: uninstallTablesSql(this.#objects, [table], 1, removalWaitMs) + sql,
+      sql: retireSql(this.#objects, table) + sql,
       isRemoval: true,
       onDone,
     };
@@ -161,7 +173,7 @@ export class AutoPlanner {
     const [name] = sqlNames as [string];
     if (isInReads && obstacle === undefined) this.#problems.clear(name);
     else if (isInReads)
-      this.#problems.warn(name, `Results whose reads name ${name} aren't cached, because it ${obstacle}`);
+      this.#problems.warn(name, `Results that depend on ${name} aren't cached, because it ${obstacle}`);
     return obstacle === undefined ? (tables as CatalogTable[]) : [];
   }
 

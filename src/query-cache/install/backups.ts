@@ -2,7 +2,7 @@
 import { backupWarningOf } from "../../coordination/postgres/setup/backup-roles.ts";
 import { refuseDuringRestore } from "../../coordination/postgres/setup/restores.ts";
 import type { Database } from "../database.ts";
-import { logName, type Objects } from "../objects.ts";
+import { isRetired, logName, type Objects } from "../objects.ts";
 import type { QueryWarnings } from "../query-warnings.ts";
 
 /** Runs an installation. If that creates the log, it warns of the roles whose dumps then fail. */
@@ -27,7 +27,7 @@ export async function runInstallation(
  */
 function awaitsTriggers({ triggerFunctions }: Objects): string {
   return `application_name = 'psql' AND EXISTS (SELECT FROM pg_proc p WHERE oid IN (${triggerFunctions}) AND proacl IS NULL
-    AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgfoid = p.oid AND tgtype = 16 AND tgenabled = 'A'))`;
+    AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgfoid = p.oid AND (tgtype = 16 AND tgenabled = 'A' OR ${isRetired})))`;
 }
 
 /** Ends a transaction of `install()`, and undoes it during a restore. One that has changed nothing succeeds. */

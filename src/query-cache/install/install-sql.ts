@@ -4,7 +4,14 @@ import { logName, type Objects } from "../objects.ts";
 import { grantSql } from "../privileges.ts";
 import { digest, literal, textArray } from "../sql.ts";
 import type { WatchedTable } from "../tables.ts";
-import { isOwnerSql, lacksDetailsSql, mayUpgradePruneSql, planSql } from "./plan-sql.ts";
+import {
+  isOwnerSql,
+  lacksDetailsSql,
+  lockModeSql,
+  mayUpgradePruneSql,
+  needsDropSql,
+  planSql,
+} from "./plan-sql.ts";
 import { hashesSql, triggerBodySql } from "./trigger-sql.ts";
 
 /** Marks a schema that `uninstall` may drop. */
@@ -13,6 +20,12 @@ const schemaComment = "Created for ringcache/postgres";
 const autoComment = "Added automatically by ringcache/postgres";
 /** An advisory lock that serializes concurrent installs and uninstalls. The key is arbitrary. */
 const installLockSql = "PERFORM pg_advisory_xact_lock(1919512167, 1);";
+
+/** A standby may also read the archive, and Aurora's share the storage. */
+const mayHaveStandby = `EXISTS (SELECT FROM pg_stat_replication) OR EXISTS (SELECT FROM pg_replication_slots)
+  OR current_setting('archive_mode') <> 'off' OR to_regproc('aurora_version') IS NOT NULL`;
+/** How long an automatic removal waits for its lock, which is rarely free on a busy table. Writers queue meanwhile. */
+const retireWaitMs = 50;
 
 const planned =
   "jsonb_to_recordset(plan) AS planned (relation regclass, columns text[], mode text, is_own boolean)";
@@ -80,7 +93,7 @@ export function upgradeSql(objects: Objects, tables: readonly WatchedTable[]): s
 /** Adds or upgrades the triggers of one table without waiting for its lock. */
 export function autoInstallSql(objects: Objects, sqlName: string, role: string, isMarked: boolean): string {
   const tables = [{ sqlName, hasSchema: true, columns: undefined }];
-  const mark = `COMMENT ON TRIGGER "${triggerPrefixOf(objects)}insert" ON ${sqlName} IS '${autoComment}'`;
+  const mark = `COMMENT ON TRIGGER "${objects.triggerPrefix}insert" ON ${sqlName} IS '${autoComment}'`;
   return (
     block(`${addMissing(objects, tables, role, 0)} ${upgrade(objects, tables, 0)}`) + (isMarked ? mark : "")
   );
@@ -93,7 +106,7 @@ export function grantFunctionsSql(objects: Objects): string {
 
 /**
  * Lists as JSON the OIDs of the tables with triggers: those that the role owns, and those that `"auto"` hasn't marked.
- * `lacks_grants` says whether {@link grantFunctionsSql} has work to do.
+ * `fixed` has those whose triggers would have to be dropped, if the server may have a standby. `lacks_grants` says whether {@link grantFunctionsSql} has work to do.
  */
 export function ownershipSql(objects: Objects): string {
   const { triggerFunctions } = objects;
@@ -102,6 +115,7 @@ export function ownershipSql(objects: Objects): string {
     SELECT to_json(ARRAY(SELECT oid::text FROM tables WHERE is_marked IS NULL OR NOT is_marked)) AS manual,
       to_json(ARRAY(SELECT oid::text FROM tables JOIN pg_class USING (oid)
         WHERE pg_has_role(relowner, 'USAGE') AND has_schema_privilege(relnamespace, 'USAGE'))) AS own,
+      to_json(ARRAY(SELECT tgrelid::text FROM pg_trigger WHERE CASE WHEN ${needsDropSql(objects)} THEN ${mayHaveStandby} END)) AS fixed,
       EXISTS (${deniedFunctionsSql(objects)}) AS lacks_grants`;
 }
 
@@ -131,13 +145,9 @@ function unmark({ triggerFunctions }: Objects, tables: readonly WatchedTable[]):
   END LOOP;`;
 }
 
-function triggerPrefixOf({ schema }: Objects): string {
-  return `${schema.slice(0, 50)}_log_`;
-}
-
 function block(statements: string): string {
   return `DO $ringcache$
-DECLARE plan jsonb; step record; item record; body text; routine text; new_owner regrole;
+DECLARE plan jsonb; step record; item record; body text; routine text; replaced oid[]; new_owner regrole;
 BEGIN
   ${installLockSql}
   ${statements}
@@ -228,29 +238,33 @@ function ensureTriggerFunction(objects: Objects): string {
 
 /** A trigger with transition tables can have only one event. ENABLE ALWAYS also covers `session_replication_role = replica`. */
 function replaceTriggers(objects: Objects, steps: string): string {
-  const { triggerFunctions } = objects;
+  const { triggerFunctions, triggerPrefix } = objects;
   return `FOR step IN SELECT * FROM ${steps} LOOP
-    ${dropTriggers(`pg_trigger WHERE tgrelid = step.relation AND tgfoid IN (${triggerFunctions})`)}
+    ${dropTriggers(`pg_trigger WHERE tgrelid = step.relation AND ${needsDropSql(objects)}`)}
+    replaced := ARRAY(SELECT tgfoid FROM pg_trigger WHERE tgrelid = step.relation AND tgfoid IN (${triggerFunctions}));
     ${ensureTriggerFunction(objects)}
     FOR item IN VALUES ('insert', 'REFERENCING NEW TABLE changed_rows'), ('delete', 'REFERENCING OLD TABLE changed_rows'),
       ('update', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows'), ('truncate', '')
     LOOP
-      EXECUTE format('CREATE TRIGGER %1$I AFTER %2$s ON %3$s %4$s FOR EACH STATEMENT EXECUTE FUNCTION %5$s(%6$L);
+      EXECUTE format('CREATE %7$s TRIGGER %1$I AFTER %2$s ON %3$s %4$s FOR EACH STATEMENT EXECUTE FUNCTION %5$s(%6$L);
         ALTER TABLE ONLY %3$s ENABLE ALWAYS TRIGGER %1$I',
-        '${triggerPrefixOf(objects)}' || item.column1, item.column1, step.relation, item.column2, routine, to_jsonb(step.columns));
+        '${triggerPrefix}' || item.column1, item.column1, step.relation, item.column2, routine, to_jsonb(step.columns),
+        CASE WHEN replaced <> '{}' THEN 'OR REPLACE' END);
     END LOOP;
+    FOR item IN SELECT DISTINCT unnest(replaced) AS tgfoid LOOP ${dropUnusedFunction} END LOOP;
   END LOOP;
   ${grantFunctions(objects)}`;
 }
 
-/** Also drops the functions that no other table uses. */
+const dropUnusedFunction = `IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgfoid = item.tgfoid)
+      AND (SELECT pg_has_role(proowner, 'USAGE') FROM pg_proc WHERE oid = item.tgfoid) THEN
+      EXECUTE format('DROP FUNCTION %s', item.tgfoid::regprocedure);
+    END IF;`;
+
 function dropTriggers(triggers: string): string {
   return `FOR item IN SELECT tgname, tgrelid, tgfoid FROM ${triggers} LOOP
     EXECUTE format('DROP TRIGGER %I ON %s', item.tgname, item.tgrelid::regclass);
-    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgfoid = item.tgfoid)
-      AND (SELECT pg_has_role(proowner, 'USAGE') FROM pg_proc WHERE oid = item.tgfoid) THEN
-      EXECUTE format('DROP FUNCTION %s', item.tgfoid::regprocedure);
-    END IF;
+    ${dropUnusedFunction}
   END LOOP;`;
 }
 
@@ -274,17 +288,38 @@ END $ringcache$;
 `;
 }
 
+const unwanted = "pg_trigger WHERE oid = ANY (unwanted)";
+
+/** Drops the triggers of these tables and their members, and the functions that no other table uses. */
+export function uninstallTablesSql(objects: Objects, sqlNames: readonly string[]): string {
+  const locks = `SELECT DISTINCT tgrelid::regclass AS relation, 'ACCESS EXCLUSIVE' AS mode FROM ${unwanted}`;
+  return removalSql(objects, sqlNames, `${lockAll(locks)} ${dropTriggers(unwanted)}`);
+}
+
 /**
- * Removes the triggers of these tables and their members, and the functions that no other table uses. It logs a change of the unknown
- * relation 0, which makes every reader check the catalog instead of taking the absence of rows for the absence of writes.
+ * Turns a table's triggers off, and drops only those that can't be replaced. Disabling isn't enough: PostgreSQL would still copy
+ * each write's rows for them, and `ENABLE TRIGGER ALL` would undo it.
  */
-export function uninstallTablesSql(
+export function retireSql(objects: Objects, sqlName: string): string {
+  const locks = `SELECT DISTINCT tgrelid::regclass AS relation, ${lockModeSql(objects, "tgrelid")} AS mode FROM ${unwanted}`;
+  const statements = `${lockAll(locks, 1, retireWaitMs)}
+  ${dropTriggers(`${unwanted} AND ${needsDropSql(objects)}`)}
+  FOR item IN SELECT tgname, tgrelid::regclass, tgfoid::regprocedure FROM ${unwanted} LOOP
+    EXECUTE format('CREATE OR REPLACE TRIGGER %1$I AFTER TRUNCATE ON %2$s FOR EACH STATEMENT WHEN (false) EXECUTE FUNCTION %3$s;
+      ALTER TABLE ONLY %2$s DISABLE TRIGGER %1$I', item.tgname, item.tgrelid, item.tgfoid);
+  END LOOP;`;
+  return removalSql(objects, [sqlName], statements);
+}
+
+/**
+ * Runs `statements` on the {@link unwanted} triggers. It logs a change of the unknown relation 0, which makes every reader check
+ * the catalog instead of taking the absence of rows for the absence of writes.
+ */
+function removalSql(
   { log, triggerFunctions }: Objects,
   sqlNames: readonly string[],
-  attempts?: number,
-  waitMs?: number,
+  statements: string,
 ): string {
-  const triggers = "pg_trigger WHERE oid = ANY (unwanted)";
   return `DO $ringcache$
 DECLARE unwanted oid[]; item record;
 BEGIN
@@ -292,8 +327,7 @@ BEGIN
   WITH RECURSIVE members (oid) AS (SELECT unnest(${textArray(sqlNames)})::regclass::oid
     UNION SELECT inhrelid FROM members JOIN pg_inherits ON inhparent = oid)
   SELECT array_agg(oid) INTO unwanted FROM pg_trigger WHERE tgrelid IN (TABLE members) AND tgfoid IN (${triggerFunctions});
-  ${lockAll(`SELECT DISTINCT tgrelid::regclass AS relation, 'ACCESS EXCLUSIVE' AS mode FROM ${triggers}`, attempts, waitMs)}
-  ${dropTriggers(triggers)}
+  ${statements}
   BEGIN
     INSERT INTO ${log} (xid, relation) SELECT pg_current_xact_id(), 0 WHERE unwanted IS NOT NULL;
   EXCEPTION WHEN undefined_table OR invalid_schema_name OR insufficient_privilege THEN NULL;

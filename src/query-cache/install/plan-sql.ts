@@ -4,6 +4,7 @@ import { supportedOutputs } from "../column-values.ts";
 import { isCurrentSql, missesMerges, type Objects, pruneName } from "../objects.ts";
 import { literal, textArray } from "../sql.ts";
 import type { WatchedTable } from "../tables.ts";
+import { hidesMerges } from "./trigger-sql.ts";
 
 /**
  * A JSON expression that lists the member tables whose triggers must change. Columns that their root already logs stay logged, for
@@ -26,10 +27,26 @@ export function planSql(objects: Objects, tables: readonly WatchedTable[], isUpg
         WHERE columns @> to_jsonb(attname::text)) names USING (root)
     GROUP BY oid)
   SELECT jsonb_agg(jsonb_build_object('root', root, 'relation', oid, 'columns', columns, 'is_own', ${isOwnerSql("root")}, 'mode',
-      CASE WHEN oid IN (SELECT tgrelid FROM triggers) THEN 'ACCESS EXCLUSIVE' ELSE 'SHARE ROW EXCLUSIVE' END) ORDER BY oid)
+      ${lockModeSql(objects, "w.oid")}) ORDER BY oid)
     FROM wanted w WHERE 4 <> (SELECT count(*) FROM triggers t JOIN pg_proc p ON p.oid = tgfoid
       WHERE tgrelid = w.oid AND is_enabled AND t.columns = to_jsonb(w.columns) AND ${objects.isWorking}
-        AND ${isUpgrade ? `strpos(prosrc, ${layoutSql("w.oid")}) > 0 AND ${isCurrentSql("prosrc")}` : `NOT (${missesMerges} AND ${isOwnerSql("w.oid")})`}))`;
+        AND ${
+          isUpgrade
+            ? `strpos(prosrc, ${layoutSql("w.oid")}) > 0 AND ${isCurrentSql("prosrc")}
+          AND (strpos(prosrc, ${literal(hidesMerges)}) > 0 OR NOT ${hidesMerges})`
+            : `NOT (${missesMerges} AND ${isOwnerSql("w.oid")})`
+        }))`;
+}
+
+/** A condition on `pg_trigger`: the trigger is ringcache's, and can't be replaced in place, as on PostgreSQL 13 or after a renaming. */
+export function needsDropSql({ triggerFunctions, triggerPrefix }: Objects): string {
+  const names = ["insert", "update", "delete", "truncate"].map((event) => triggerPrefix + event);
+  return `tgfoid IN (${triggerFunctions}) AND (current_setting('server_version_num')::int < 140000 OR tgname <> ALL (${textArray(names)}))`;
+}
+
+/** The lock with which a table's triggers are changed. Standbys replay only ACCESS EXCLUSIVE, which then waits for their queries or cancels them. */
+export function lockModeSql(objects: Objects, relation: string): string {
+  return `CASE WHEN ${relation} IN (SELECT tgrelid FROM pg_trigger WHERE ${needsDropSql(objects)}) THEN 'ACCESS EXCLUSIVE' ELSE 'SHARE ROW EXCLUSIVE' END`;
 }
 
 /** Lists as `json` the SQL names of those of these tables that need an upgrade, and says whether the log does. Any table's upgrade includes the prune function. */

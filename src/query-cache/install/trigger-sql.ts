@@ -30,12 +30,19 @@ const slot = {
 };
 
 /**
- * Part of a partitioned table's function. There, the transition tables of a MERGE omit the rows that change partition,
- * and can have an inserted row in place of an updated one. A trigger isn't told the command, so an update counts as a change
- * of all rows unless the client has sent it directly, which leaves one line of context, and its text rules out MERGE.
+ * On a partitioned table, the transition tables of a MERGE omit the rows that change partition, and can have an inserted row in
+ * place of an updated one.
  */
-const mergeGuard = `
-      IF TG_OP = 'UPDATE' AND current_setting('server_version_num')::int >= 150000 THEN
+const misreportsUpdates = "TG_OP = 'UPDATE' AND current_setting('server_version_num')::int >= 150000";
+/** These versions omit all rows of a MERGE if its statement also changes the table through WITH or a cascade. */
+export const hidesMerges = `current_setting('server_version_num')::int <@ ANY ('{"[150000,150016)","[160000,160012)","[170000,170008)","[180000,180002)"}'::int4range[])`;
+
+/**
+ * A trigger isn't told the command. Under `condition`, a write therefore counts as a change of all rows unless the client has sent it
+ * directly, which leaves one line of context, and its text rules out MERGE.
+ */
+const mergeGuard = (condition: string): string => `
+      IF ${condition} THEN
         DECLARE callers text;
         BEGIN
           GET DIAGNOSTICS callers = PG_CONTEXT;
@@ -71,7 +78,8 @@ export function triggerBodySql(objects: Objects, relation: string, watched: stri
       coalesce(${list("'pg_column_size(%I)'", "attlen < 0")}, '0'),
       ${list("'%I'", `attname <> ALL (${primaryKeySql(relation)})`)},
       array_agg(attname ORDER BY attname), coalesce(${values}, 'NULL::record'),
-      (SELECT $guard$${mergeGuard}$guard$ FROM pg_partitioned_table WHERE partrelid = ${relation}))
+      concat((SELECT $guard$${mergeGuard(misreportsUpdates)}$guard$ FROM pg_partitioned_table WHERE partrelid = ${relation}),
+        CASE WHEN ${hidesMerges} THEN $guard$${mergeGuard(hidesMerges)}$guard$ END))
     FROM pg_attribute WHERE attrelid = ${relation} AND attnum > 0 AND NOT attisdropped AND attgenerated <> 'v')`;
 }
 

@@ -129,6 +129,36 @@ test("a ban applies to other clusters and outlasts its process, for a minute and
   await app.cached(count);
 });
 
+test("a nightly import's ban stays at a minute, because the table has paid for hours in between", async () => {
+  let { shop, app } = await withEvents();
+  for (let night = 0; night < 2; night++) {
+    await app.cached(count);
+    for (let i = 0; i < 3; i++) await window(shop, [app], { events: 500 });
+    await untilWatched(shop, []);
+    await app.queries.close();
+    const [{ bans }] = (await ledgerOf(shop)).sort((a, b) => b.at_ms - a.at_ms);
+    expect(bans["public.events"].count).toBe(0);
+    // A running process renews its row, with the old ban.
+    await shop.sql(`UPDATE ${log} SET head = jsonb_set(head, '{bans,public.events,at_ms}',
+      to_jsonb(${bans["public.events"].at_ms - 23 * 3_600_000})) WHERE xid = '1'`);
+    app = await laptop(shop);
+  }
+});
+
+test("triggers that are turned off copy no rows, stay off after ENABLE TRIGGER, and are dropped by uninstall()", async () => {
+  const { shop, app } = await withEvents();
+  await app.cached(count);
+  for (let i = 0; i < 3; i++) await window(shop, [app], { events: 500 });
+  await untilWatched(shop, []);
+  const logged = `SELECT count(*) FROM ${log} WHERE relation = 'events'::regclass`;
+  const before = await shop.sql(logged);
+  await shop.admin(`ALTER TABLE events ENABLE TRIGGER ALL; SET work_mem = 64; SET temp_file_limit = 0;
+    INSERT INTO events SELECT -generate_series(1, 50000); TRUNCATE events`);
+  expect(await shop.sql(logged)).toEqual(before);
+  await app.queries.uninstall(["events"]);
+  expect(await shop.sql("SELECT FROM pg_proc WHERE proname ~ '^ringcache_log'")).toEqual([]);
+});
+
 test("no ban lasts longer than a day", async () => {
   const { shop, app } = await withEvents();
   await app.cached(bySeven);

@@ -1,7 +1,8 @@
 /** `attach` on other PostgreSQL servers than the usual one. */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LogChecks } from "../../../src/query-cache/attach/log-checks.ts";
-import { ledgerOf, useServer } from "../shop.ts";
+import { needsPrograms } from "../../support/requirements.ts";
+import { ledgerOf, useServer, watched, withStandby } from "../shop.ts";
 import { attach, bySeven } from "./application.ts";
 
 describe.each(["postgres-13", "pgvector"])("on the server %s", (program) => {
@@ -85,6 +86,51 @@ describe.each(["postgres-13", "pgvector"])("on the server %s", (program) => {
       expect(await app.cached(nearest, thorough)).toHaveLength(100);
       expect(await app.rows(nearest, await app.connect())).toHaveLength(40);
     });
+});
+
+test("PostgreSQL 13 can only drop triggers, so beside a standby the status advises that instead", async (context) => {
+  needsPrograms(context, "postgres-13");
+  const { shop, standby, replicated, startReport } = await withStandby("postgres-13");
+  const first = await attach(shop, { tables: "auto" });
+  for (const sql of [bySeven, "TABLE categories"]) await first.cached(sql);
+  await first.queries.close();
+  await shop.sql("ALTER TABLE categories ADD note text");
+  await startReport();
+  const app = await attach(shop, { tables: "auto", except: ["products"] });
+  const advice = () => app.queries.status().tables!.map((table) => table.advice);
+  await expect
+    .poll(() => advice().sort().join(), { timeout: 20_000 })
+    .toMatch(/uninstall\(\["public.products"]\).*install\(\["public.categories"]\).*standby/);
+  expect(await watched(shop)).toEqual(["categories", "products"]);
+  await replicated();
+
+  await standby.stop();
+  await attach(shop, { tables: "auto", except: ["products"] });
+  await expect.poll(() => watched(shop), { timeout: 20_000 }).toEqual(["categories"]);
+});
+
+describe("on a server that hides some rows of a MERGE from triggers", () => {
+  const { empty } = useServer({ program: "postgres-17.7" });
+  const merge = "MERGE INTO products USING (VALUES (7)) s (n) ON id = n WHEN MATCHED THEN";
+  const beside = `WITH other AS (UPDATE products SET price = 21 WHERE id = 8) ${merge} UPDATE SET price = 11`;
+
+  test.for([
+    ["beside a write in WITH", beside],
+    ["in a function", "SELECT f()"],
+    ["with a cascade", `${merge} DELETE`],
+  ])("a MERGE %s invalidates its rows, and a plain write still spares the others", async ([, sql]) => {
+    const shop = await empty();
+    await shop.sql(`ALTER TABLE products ADD parent int REFERENCES products ON DELETE CASCADE;
+      UPDATE products SET parent = 7 WHERE id = 8; CREATE FUNCTION f() RETURNS void LANGUAGE sql AS '${beside}'`);
+    const app = await attach(shop);
+    await app.cached(bySeven);
+    await app.rows("UPDATE products SET price = 22 WHERE id = 8");
+    await app.cached("TABLE categories");
+    expect(await app.isHit(bySeven)).toBe(true);
+    await shop.sql(sql!);
+    await app.queries.sync();
+    expect(await app.rows(bySeven)).toEqual(sql!.endsWith("DELETE") ? [] : [{ price: 11 }]);
+  });
 });
 
 describe("with PostGIS", () => {
