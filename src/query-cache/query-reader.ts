@@ -31,8 +31,8 @@ interface ReaderParts {
   readonly freshness: Freshness<CatchUpState | RingcacheError>;
   readonly warnings: QueryWarnings;
   readonly stranded: StrandedWriters;
-  /** Set with `tables: "auto"`. Told of each table that may lack triggers, and whether `reads` names it or only a factory's statement. */
-  readonly installer: { requestForFactory(sqlName: string, isInReads: boolean): void } | undefined;
+  /** Set with `tables: "auto"`. Told of each table that may lack triggers. */
+  readonly installer: { requestForFactory(sqlName: string): void } | undefined;
 }
 
 export class QueryReader {
@@ -136,21 +136,28 @@ export class QueryReader {
     query: Query,
     context: FactoryContext<unknown>,
   ): Promise<unknown> {
-    const seen = new Seen();
-    this.factories.running.set(context, seen);
     for (const engine of this.#host.queryCaches) engine.beforeLoad?.();
+    const { value, seen } = await this.#run(query, context);
+    const alteration = alterationOf(value, results.serializer);
+    const problem =
+      alteration === undefined
+        ? this.#addTags(state, query, seen, context, results)
+        : {
+            message: `${alteration}. Return plain data, such as the rows alone, or give the cache a serializer that preserves it`,
+          };
+    if (problem === undefined) return value;
+    this.#warnings.bypassed(problem, "Some queries");
+    return context.skip(value);
+  }
+
+  async #run(
+    { factory, reads }: Query,
+    context: FactoryContext<unknown>,
+  ): Promise<{ value: unknown; seen: Seen }> {
+    const seen = new Seen(reads);
+    this.factories.running.set(context, seen);
     try {
-      const value = await query.factory(context);
-      const alteration = alterationOf(value, results.serializer);
-      const problem =
-        alteration === undefined
-          ? this.#addTags(state, query, seen, context, results)
-          : {
-              message: `${alteration}. Return plain data, such as the rows alone, or give the cache a serializer that preserves it`,
-            };
-      if (problem === undefined) return value;
-      this.#warnings.bypassed(problem, "Some queries");
-      return context.skip(value);
+      return { value: await factory(context), seen };
     } finally {
       this.factories.running.delete(context);
     }
@@ -158,23 +165,27 @@ export class QueryReader {
 
   /** Returns why the result can't be stored, if it has read a table whose changes may be missed. */
   #addTags(
-    { coverage, tags }: CatchUpState,
+    state: CatchUpState,
     query: Query,
     seen: Seen,
     context: FactoryContext<unknown>,
     { defaultTagCount }: QueryResults,
   ): Refusal | undefined {
-    const { reads, unwatched } = this.factories.complete(query.reads, seen, coverage);
+    const { coverage, tags } = state;
+    const reads = this.factories.complete(query.reads, seen, state);
+    if ("message" in reads) {
+      if (reads.table !== undefined) this.#installer?.requestForFactory(reads.table);
+      return reads;
+    }
     const gap = coverage.gapIn(reads);
     if (gap !== undefined) {
-      this.#installer?.requestForFactory(gap.table, false);
+      this.#installer?.requestForFactory(gap.table);
       return gap.error;
     }
-    this.#recordNeeds(reads, { coverage });
+    this.#recordNeeds(reads, state);
     const extra = [...seen.nestedTags];
-    for (const sqlName of unwatched) this.#installer?.requestForFactory(sqlName, false);
-    // New triggers invalidate this tag, so the result is loaded again once the table is watched.
-    if (unwatched.length > 0 && this.#installer !== undefined) extra.push(tags.statements);
+    // Redefining a view invalidates this tag.
+    if (seen.hasView) extra.push(tags.statements);
     const isExtended = reads.length + extra.length > query.reads.length;
     const ownCount = isExtended ? ((context as Partial<FactoryCall<unknown>>).tagCount ?? 0) : 0;
     const otherCount = defaultTagCount + (query.options.tags?.length ?? 0) + ownCount + extra.length;
@@ -186,16 +197,17 @@ export class QueryReader {
   }
 
   #bypass(why: RingcacheError, query: Query, subject?: string): Promise<unknown> {
-    const { key, factory, options } = query;
+    const { key, options } = query;
     const uncached = this.#resultsOf(why, query);
     if (why.code === "CLOSED") throw why;
     this.#warnings.bypassed(why, subject);
-    if (needsTriggers(why))
-      for (const read of query.reads) this.#installer?.requestForFactory(read.table, true);
-    // Callers that share a load get serialized copies, so a value that serialization would alter isn't shared.
+    if (needsTriggers(why)) for (const read of query.reads) this.#installer?.requestForFactory(read.table);
+    // Callers that share a load get serialized copies, so a value that serialization would alter isn't shared. Nor is a private one.
     const unaltered: Factory<unknown> = async (context) => {
-      const value = await factory(context);
-      return alterationOf(value, uncached.serializer) === undefined ? value : context.skip(value);
+      const { value, seen } = await this.#run(query, context);
+      return (seen.refusal ?? alterationOf(value, uncached.serializer)) === undefined
+        ? value
+        : context.skip(value);
     };
     return uncached.bypass(key, unaltered, options, why);
   }

@@ -17,6 +17,13 @@ export interface Refusal {
   readonly table?: string;
 }
 
+export const otherServer: Refusal = {
+  message: "the connection leads to another database or server",
+  refusal: "otherDatabase",
+};
+export const unreadable: Refusal = { message: "the connection's settings or roles can't be read" };
+export const failed: Refusal = { message: "it has failed" };
+
 /** Ends the description of a problem with its remedy. */
 export function withInstall(problem: string): Refusal {
   return { message: `${problem}: run install(), or installSql() in a migration`, refusal: "needsTriggers" };
@@ -24,7 +31,7 @@ export function withInstall(problem: string): Refusal {
 
 /** Why a table has no triggers. Each completes a sentence that starts with its name. */
 export const unwatchedCauses = {
-  otherDatabase: "is in another database",
+  otherDatabase: "is in another database, or on another server",
   view: "is a view",
   rowSecurity: "has row-level security",
   temporary: "is a temporary table",

@@ -62,13 +62,11 @@ export function isAuto(tables: TableChoice): tables is AutoTables {
   return "except" in tables;
 }
 
-export function isExcepted({ except }: AutoTables, table: TableName): boolean {
-  return except.some((name) => isNamedBy(table, name));
-}
-
 /** A name without a schema matches in all schemas. */
-export function isNamedBy(table: TableName, { schema = table.schema, relation }: TableName): boolean {
-  return schema === table.schema && relation === table.relation;
+export function isExcepted({ except }: AutoTables, table: TableName): boolean {
+  return except.some(
+    ({ schema = table.schema, relation }) => schema === table.schema && relation === table.relation,
+  );
 }
 
 export function sqlNameOf({ schema, relation }: TableName): string {

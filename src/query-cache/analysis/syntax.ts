@@ -38,6 +38,7 @@ export class Syntax {
   assessment: Assessment = pure;
   /** Whether the text is valid and has only queries and DML, in which every value is a literal or a parameter. */
   isQuery = true;
+  isSingle = false;
   /** The text was only searched, and may have further statements. */
   isSkimmed = false;
   readonly relations = new Set<string>();
@@ -68,7 +69,8 @@ export class Syntax {
     if (tree === undefined || !walk(tree, visit)) {
       this.#raise(Effect.ddl, tree === undefined ? unparsedReason : "it is nested too deeply");
       this.isQuery = false;
-    } else if (tree.stmts?.length !== 1) this.#raise(Effect.readOnly, "it is not a single statement");
+    } else if (tree.stmts?.length === 1) this.isSingle = true;
+    else this.#raise(Effect.readOnly, "it is not a single statement");
     for (const parts of columns) {
       const [field, row] = parts.reverse() as [string, string?];
       if (systemColumn.test(field)) this.#raise(Effect.readOnly, `it reads the system column ${field}`);

@@ -11,6 +11,7 @@ import {
   type OnReading,
   type Position,
 } from "../follower.ts";
+import { originSql } from "../objects.ts";
 import { refusalError } from "../refusals.ts";
 
 export interface AttachedState extends CatchUpState {
@@ -26,6 +27,8 @@ export interface CatalogParts extends FollowerParts {
 export class AttachedFollower extends Follower {
   /** The latest definitions, kept to tell reads from writes even while the cache is unavailable. */
   definitions: Definitions | undefined;
+  /** Begins with the value of {@link originSql} at the last catch-up. */
+  origin: string | undefined;
   readonly #parts: CatalogParts;
   #firstLoad: Promise<Definitions | undefined> | undefined;
   #extensionSettings: { readonly version: string; readonly names: readonly string[] } | undefined;
@@ -47,6 +50,7 @@ export class AttachedFollower extends Follower {
   override async catchUp(isSync: boolean, mayRepeat = true): Promise<AttachedState | RingcacheError> {
     const state = await super.catchUp(isSync);
     if (state instanceof Error) return await this.#keepDefinitionsCurrent().then(() => state);
+    this.origin = state.reading.head.origin;
     const attached = await this.#addDefinitions(state).catch((error: RingcacheError) => error);
     if (attached !== undefined) return attached;
     if (mayRepeat) return await this.catchUp(isSync, false);
@@ -72,7 +76,10 @@ export class AttachedFollower extends Follower {
   async #keepDefinitionsCurrent(): Promise<void> {
     const { database, installer, objects } = this.#parts;
     if (installer === undefined) return;
-    const { version } = (await database.query(`SELECT ${versionSql(objects)} AS version`))!;
+    const { version, origin } = (await database.query(
+      `SELECT ${versionSql(objects)} AS version, ${originSql} AS origin`,
+    ))!;
+    this.origin = origin!;
     if (version !== this.definitions?.id) this.definitions = await this.#load();
   }
 

@@ -8,7 +8,8 @@ import type { Syntax } from "../analysis/syntax.ts";
 import { needsTriggers } from "../refusals.ts";
 import type { Advisor } from "../statistics/savings.ts";
 import { ClientSession } from "./client-session.ts";
-import { type Driver, driverOf, type PgClient } from "./driver.ts";
+import { type Driver, driverOf, type PgClient, preparedTextOf } from "./driver.ts";
+import { sendInFactories } from "./factory-statements.ts";
 import { type Call, installHooks, type Submitted } from "./hooks.ts";
 import { parametersOf } from "./parameters.ts";
 import { type AttachedParts, createAttachedParts, type SharedParts } from "./parts.ts";
@@ -102,6 +103,15 @@ export class Attachment {
   }
 
   #submit(call: Call): Submitted {
+    // A stream may take over the socket, and with it the reply to the previous write's check.
+    const trailed =
+      call.query.constructor !== call.driver.Query && this.#sessions.get(call.client)?.interceptor.trailed;
+    if (trailed) {
+      void trailed.then(() =>
+        this.#runtime.soon(() => call.client.connection.stream.destroyed || this.#submit(call)),
+      );
+      return null;
+    }
     if (this.isClosed) return call.send();
     const { follower, reader, savings, statements, unwatched } = this.parts;
     const startMs = this.#runtime.monotonicMs();
@@ -113,7 +123,6 @@ export class Attachment {
     stats.calls++;
     session.begin(call, effect, statement);
     if (syntax.targets.size > 0) unwatched.recordWrite(syntax.targets);
-    if (call.loads.length > 0) this.#recordInFactories(call, syntax);
     const isRead = refusal === undefined || needsTriggers(refusal);
     const parameters = isRead
       ? (this.#refusalOf(call, session, statement) ?? parametersOf(call))
@@ -121,7 +130,10 @@ export class Attachment {
     savings.recordCall(this.#runtime.monotonicMs() - startMs);
     if (typeof parameters === "string") {
       stats.recordMiss(parameters, { message: parameters });
-      return session.send(call, statement);
+      const factories = this.#shared.reader.factories.of(call.loads);
+      return factories.length === 0
+        ? session.send(call, statement)
+        : sendInFactories(this.#shared.objects, { call, session, statement, effect, factories });
     }
     if (refusal === undefined) reader.read({ call, session, statement, parameters });
     else reader.refuse({ call, session, statement, parameters }, refusal);
@@ -135,12 +147,6 @@ export class Attachment {
       this.#sessions.set(call.client, session);
     }
     return session;
-  }
-
-  #recordInFactories({ loads }: Call, { sources, ctes }: Syntax): void {
-    for (const { relations } of this.#shared.reader.factories.of(loads))
-      for (const [sqlName, name] of sources)
-        if (name.schema !== undefined || !ctes.has(name.relation)) relations.set(sqlName, name);
   }
 
   #refreshIfDue(): void {
@@ -167,8 +173,4 @@ export class Attachment {
 function assessWithoutCatalog({ assessment, functions, targets }: Syntax): Assessment {
   const effect = functions.size > 0 ? Effect.catalog : targets.size > 0 ? Effect.rows : Effect.session;
   return atLeast(assessment, effect, "the catalog hasn't been read yet");
-}
-
-function preparedTextOf({ client, query }: Call): string | undefined {
-  return query.name ? client.connection.parsedStatements[query.name] : undefined;
 }

@@ -1,15 +1,16 @@
 /** Follows one connection of the application: its transaction, its context, and the replies that reveal or make a commit. */
 import type { Runtime } from "../../base/runtime.ts";
 import { Effect, higherOf } from "../analysis/effect.ts";
+import type { Parameter } from "../analysis/operands.ts";
 import type { Savings } from "../statistics/savings.ts";
 import type { ShapeStats } from "../statistics/shape-stats.ts";
 import type { Budget } from "./budget.ts";
-import { hasPipelinedQueries, type PgClient } from "./driver.ts";
+import { hasPipelinedQueries, type PgClient, preparedTextOf } from "./driver.ts";
 import type { Call, Submitted } from "./hooks.ts";
 import { KeepAlive } from "./keep-alive.ts";
 import { ConnectionChecks, type LogChecks } from "./log-checks.ts";
-import { isDisconnect, MessageInterceptor } from "./message-interceptor.ts";
-import type { Message } from "./recorded-result.ts";
+import { type Checked, isDisconnect, MessageInterceptor } from "./message-interceptor.ts";
+import type { Message, Recording } from "./recorded-result.ts";
 import { SessionContext } from "./session-context.ts";
 import type { Statement } from "./statements.ts";
 import type { WriteBarrier } from "./write-barrier.ts";
@@ -24,7 +25,16 @@ export interface SessionParts {
   readonly checks: LogChecks;
 }
 
+/** A call with its parameters as serialized when it was submitted, because the application may mutate them later. */
+export interface Execution {
+  readonly call: Call;
+  readonly statement: Statement;
+  readonly parameters: readonly Parameter[];
+}
+
 export class ClientSession {
+  /** Where the client has connected. */
+  readonly endpoint: string;
   readonly interceptor: MessageInterceptor;
   readonly keepAlive: KeepAlive;
   readonly context: SessionContext;
@@ -59,6 +69,7 @@ export class ClientSession {
   constructor(call: Call, { barrier, budget, savings, checks }: SessionParts, runtime: Runtime) {
     this.#savings = savings;
     this.#client = call.client;
+    this.endpoint = JSON.stringify([call.client.host, call.client.port, call.client.database]);
     this.#runtime = runtime;
     this.#barrier = barrier;
     // A client that was in use before `attach` may be in a transaction that has done anything.
@@ -94,7 +105,7 @@ export class ClientSession {
 
   /** Sends a call as it is. An autocommit write may be followed by a check of the log. */
   send(call: Call, { syntax, stats }: Statement): Submitted {
-    this.startTiming(stats);
+    this.#startTiming(stats);
     const isAutocommit =
       this.isIdle && this.#hasKnownTargets && syntax.isQuery && !this.#isStreamed && !call.query.rows;
     if (!isAutocommit) return call.send();
@@ -109,13 +120,50 @@ export class ClientSession {
     }
   }
 
+  /** Sends a call that has waited, unless it has failed meanwhile. */
+  sendLate({ call, statement, parameters }: Execution): void {
+    if (!this.isPending(call)) return;
+    const { query, driver } = call;
+    const { values } = query;
+    const isQuery = query instanceof driver.Query;
+    this.#startTiming(statement.stats);
+    if (isQuery) query.values = parameters;
+    call.send();
+    if (isQuery) query.values = values;
+  }
+
+  /** A check needs the extended protocol, which takes only one statement, and reports missing parameters with another error. */
+  mayCheckBehind({ statement: { syntax, text }, parameters }: Execution): boolean {
+    return syntax.isSingle && (parameters.length > 0 || !/\$\d|\\'/.test(text));
+  }
+
+  /** See {@link MessageInterceptor.check}. */
+  sendChecked(
+    { call, statement: { stats, text }, parameters }: Execution,
+    columns: string,
+    onChecked: (checked: Checked) => void,
+    recording?: Recording,
+  ): void {
+    const name = (preparedTextOf(call) === undefined && call.query.name) || undefined;
+    this.#startTiming(stats);
+    this.interceptor.check({ text, values: parameters, name, recording }, columns, onChecked);
+  }
+
+  /** For a statement that can't share a transaction with its check. */
+  sendAfterCheck(execution: Execution, columns: string, onChecked: (checked: Checked) => void): void {
+    this.interceptor.check(undefined, columns, (checked) => {
+      onChecked(checked);
+      this.#runtime.soon(() => this.sendLate(execution));
+    });
+  }
+
   /** False if the call has failed before it was sent, because its connection has ended. */
   isPending(call: Call): boolean {
     return call.id === this.#call?.id && !this.#hasFailed && !call.client.connection.stream.destroyed;
   }
 
   /** Measures the statement that is about to be sent. */
-  startTiming(stats: ShapeStats): void {
+  #startTiming(stats: ShapeStats): void {
     this.#timing = { stats, fromMs: this.#runtime.monotonicMs() };
   }
 

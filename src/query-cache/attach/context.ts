@@ -1,11 +1,11 @@
 /** A session's *context*: all session state on which a pure statement's result depends. */
-import { serverStart } from "../objects.ts";
+import { originSql } from "../objects.ts";
 import { textArray } from "../sql.ts";
 import type { AttachedState } from "./attached-follower.ts";
 import { digestOf } from "./digest.ts";
 
 interface ContextReply {
-  /** The server's start time and the database's OID, as in `Objects.origin`. */
+  /** See {@link originSql}. */
   readonly origin: string;
   readonly database: string;
   readonly role: string;
@@ -39,9 +39,7 @@ const keepAliveMsMax = { direct: 10_000, pooled: 2_000 };
 const contextSql = (extensionSettings: readonly string[]): string => `(WITH shown AS MATERIALIZED (
     SELECT name, setting, boot_val, reset_val, source FROM pg_catalog.pg_settings)
   SELECT pg_catalog.json_build_object(
-    'origin', (SELECT pg_catalog.concat(${serverStart}, '/', oid, '/')
-      FROM pg_catalog.pg_database WHERE datname = current_database()),
-    'database', current_database(), 'role', current_user,
+    'origin', ${originSql}, 'database', current_database(), 'role', current_user,
     'schemas', ARRAY(SELECT s FROM pg_catalog.unnest(current_schemas(true)) s WHERE s !~ '^pg_temp_'),
     'settings', pg_catalog.json_object_agg(name, setting ORDER BY name) FILTER (WHERE setting IS DISTINCT FROM boot_val),
     'is_altered', current_user <> session_user OR bool_or(setting <> reset_val AND source = 'session' AND name NOT IN (${trackedSettings})),

@@ -24,12 +24,13 @@ export interface PgConnection extends EventEmitter {
   parse(statement: { name?: string; text: string }): void;
   close(statement: { type: "S"; name: string }): void;
   bind(portal: {
+    portal?: string;
     statement?: string;
     values?: readonly Parameter[];
     valueMapper?: PrepareValue | undefined;
   }): void;
-  describe(portal: { type: "P" }): void;
-  execute(portal: object): void;
+  describe(portal: { type: "P"; name: string }): void;
+  execute(portal: { portal?: string }): void;
   sync(): void;
 }
 
@@ -50,6 +51,8 @@ export interface PgQuery {
 export interface PgClient {
   readonly connection: PgConnection;
   readonly connectionParameters: { readonly query_timeout?: unknown };
+  readonly host: string;
+  readonly port: number;
   readonly database: string | undefined;
   readonly processID: number | null;
   readonly hasExecuted?: boolean;
@@ -82,6 +85,16 @@ const minorVersionMin = 11;
 /** The queries that haven't been submitted yet. */
 export function queueOf(client: PgClient): readonly PgQuery[] {
   return client._queryQueue ?? client.queryQueue;
+}
+
+/** Whether a query gets its whole result at once and as text, unlike a cursor or stream. */
+export function isPlain({ driver, query }: { driver: Driver; query: PgQuery }): boolean {
+  return query.constructor === driver.Query && !query.rows && !query.binary && !Array.isArray(query.types);
+}
+
+/** The text of a named statement that the connection has prepared. */
+export function preparedTextOf({ client, query }: { client: PgClient; query: PgQuery }): string | undefined {
+  return query.name ? client.connection.parsedStatements[query.name] : undefined;
 }
 
 export function hasLoggedIn(client: PgClient): boolean {

@@ -20,6 +20,8 @@ export interface Result {
   readonly expiresAtMs: number;
   /** The clock's count from before the statement was sent. */
   readonly loadedAt: number;
+  /** The database's time for a fast one of its recent loads. */
+  readonly loadMs: number;
   /** Absent until the second call, because many statements never repeat. */
   readonly analysis: Analysis | undefined;
   /** The count of all hits when a hit last moved it in the store. */
@@ -51,14 +53,14 @@ export class LocalResults {
   }
 
   /** Returns why the result can't be kept, if so. */
-  add(key: string, recording: Recording, loadedAt: number): string | undefined {
+  add(key: string, recording: Recording, loadedAt: number, loadMs: number): string | undefined {
     const { sizeBytes } = recording;
     if (recording.isTooLong) return `its result is longer than ${resultLengthMax} characters`;
     if (sizeBytes > this.store.valueBytesMax) return "its result needs more than a fifth of maxMemory";
     const expiresAtMs = this.#runtime.monotonicMs() + lifeMs.min + lifeMs.jitter * this.#runtime.random();
     this.store.set(
       key,
-      { recording, sizeBytes, expiresAtMs, loadedAt, analysis: undefined, movedAt: -Infinity },
+      { recording, sizeBytes, expiresAtMs, loadedAt, loadMs, analysis: undefined, movedAt: -Infinity },
       false,
     );
     return undefined;

@@ -1,5 +1,6 @@
 /** Intercepts the server's messages to a `pg` client, to delay them, hide internal queries and replay cached results. */
 import type { Parameter } from "../analysis/operands.ts";
+import { failed, type Refusal, unreadable } from "../refusals.ts";
 import type { PgConnection } from "./driver.ts";
 import { isSerialized } from "./parameters.ts";
 import type { FieldClass, Message, Recording } from "./recorded-result.ts";
@@ -9,6 +10,23 @@ export type Observer = (name: string, message: Message) => Promise<unknown> | un
 
 /** Returns true to hide an event from the client. */
 type Consumer = (name: string, message: Message) => boolean;
+
+export interface CheckedStatement {
+  readonly text: string;
+  readonly values: readonly Parameter[];
+  /** Also prepares the statement under this name. */
+  readonly name?: string | undefined;
+  readonly recording?: Recording | undefined;
+}
+
+/** The values of a check, and how long the database has taken for its statement. Or why nothing may be concluded from that statement. */
+export type Checked = { readonly row: readonly string[]; readonly durationMs: number } | Refusal;
+
+const portal = "ringcache";
+/** A proxy such as Pgpool-II can send a statement and its check to different servers. Only the statement's has its portal. */
+const durationOnPrimarySql = `CASE WHEN NOT pg_catalog.pg_is_in_recovery() AND EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE name = '${portal}')
+  THEN pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - pg_catalog.now()) END`;
+const onStandby = { message: "it was sent to a standby, directly or by a load balancer" };
 
 /** Events that belong to the connection, not to the running statement, and so are never hidden from the client. */
 const connectionEvent = /^(notification|parameterStatus|error|end)$/;
@@ -25,6 +43,7 @@ export class MessageInterceptor {
   #consume: Consumer | undefined;
   /** Set during {@link trail}, whose reply precedes that of any later statement. */
   #trailing: Consumer | undefined;
+  #trailed: Promise<unknown> | undefined;
   /** The connection's `emit`, unless another query cache or library has replaced it first. */
   readonly #onlyEmit: unknown;
   /** If `pg` can't serialize a parameter, some versions send no Sync, and so get no reply. */
@@ -52,7 +71,7 @@ export class MessageInterceptor {
   /** Runs a statement that the client doesn't see, while the server is idle. Resolves with its row, or undefined if it fails. */
   select(sql: string): Promise<readonly string[] | undefined> {
     return new Promise((resolve) => {
-      this.#consume = this.#hider("readyForQuery", (row) => {
+      this.#consume = this.#hider((row) => {
         this.#consume = undefined;
         resolve(row);
       });
@@ -65,68 +84,70 @@ export class MessageInterceptor {
     return this.#trailing === undefined && !this.#hasBindFailed && this.#connection.emit === this.#onlyEmit;
   }
 
+  /** Set until the reply of {@link trail} has arrived. */
+  get trailed(): Promise<unknown> | undefined {
+    return this.#trailing && this.#trailed;
+  }
+
   /**
    * Hides the reply to statements that the caller has just sent, with `isBehind` after the client's current query. The client need not wait
    * for it. Resolves with the last row, or undefined if there is none or they fail.
    */
   trail(isBehind: boolean): Promise<readonly string[] | undefined> {
-    return new Promise((resolve) => {
-      const hider = this.#hider("readyForQuery", (row) => {
-        this.#trailing = undefined;
-        resolve(row);
-      });
-      const awaitClient: Consumer = (name) => {
-        if (name === "readyForQuery") this.#trailing = hider;
-        return false;
-      };
-      this.#trailing = isBehind ? awaitClient : hider;
+    const { promise, resolve } = Promise.withResolvers<readonly string[] | undefined>();
+    const hider = this.#hider((row) => {
+      this.#trailing = undefined;
+      resolve(row);
     });
+    const awaitClient: Consumer = (name) => {
+      if (name === "readyForQuery") this.#trailing = hider;
+      return false;
+    };
+    this.#trailing = isBehind ? awaitClient : hider;
+    this.#trailed = promise;
+    return promise;
   }
 
   /**
-   * Executes the client's statement and records its result. `checkSql` runs first in the same transaction, and so on the same
-   * backend even behind a pooler. Resolves with the check's row, with undefined after an error, and with `unsent` if the
-   * check has failed, which the client isn't told.
+   * Executes the client's statement, and in its transaction a hidden check that selects `columns`. `onChecked` runs before the client
+   * learns that the statement has ended. Without `own`, a trivial SELECT takes its place, and the client sees nothing.
    */
-  record(
-    checkSql: string,
-    text: string,
-    values: readonly Parameter[],
-    recording: Recording,
-  ): Promise<readonly unknown[] | "unsent" | undefined> {
+  check(own: CheckedStatement | undefined, columns: string, onChecked: (checked: Checked) => void): void {
+    const { text, values, name, recording } = own ?? { text: "SELECT 1", values: [] };
     const connection = this.#connection;
     connection.stream.cork?.();
-    connection.parse({ text: checkSql });
-    connection.bind({});
-    connection.execute({});
+    if (name !== undefined) connection.parse({ name, text });
     // The statement is unnamed, because a prepared statement keeps the time zone in which its literals were parsed.
     connection.parse({ text });
-    connection.bind({ values });
-    connection.describe({ type: "P" });
+    connection.bind({ portal, values });
+    connection.describe({ type: "P", name: portal });
+    connection.execute({ portal });
+    connection.parse({ text: `SELECT ${columns}, ${durationOnPrimarySql}` });
+    connection.bind({});
     connection.execute({});
     connection.sync();
     connection.stream.uncork?.();
-    return new Promise((resolve) => {
-      let checked: readonly unknown[] = [];
-      const onChecked = (name: string, message: Message): boolean => {
-        if (name === "readyForQuery" || name === "errorMessage" || isDisconnect(name)) {
-          this.#consume = undefined;
-          resolve(name === "readyForQuery" ? checked : undefined);
-        } else recording.add(name, message);
-        // Hides `parseComplete`, which the client would mistake for the preparation of its named statement.
-        return name === "parseComplete";
-      };
-      this.#consume = this.#hider("commandComplete", (row, end) => {
-        this.#consume = undefined;
-        if (end !== "commandComplete") return resolve(end === "readyForQuery" ? "unsent" : undefined);
-        checked = row!;
-        this.#consume = onChecked;
-      });
+    const end = (checked: Checked): void => {
+      this.#consume = undefined;
+      onChecked(checked);
+    };
+    const hider = this.#hider((row) => {
+      if (row === undefined) end(unreadable);
+      else end(row.at(-1) === null ? onStandby : { row, durationMs: 1_000 * Number(row.at(-1)) });
     });
+    const hideCheck: Consumer = (event, message) => hider(event, message) && event !== "readyForQuery";
+    const showStatement: Consumer = (event, message) => {
+      if (event === "commandComplete") this.#consume = hideCheck;
+      else if (event === "errorMessage" || isDisconnect(event)) end(failed);
+      else recording?.add(event, message);
+      // The client takes `parseComplete` for the preparation of its named statement.
+      return event === "parseComplete" && name === undefined;
+    };
+    this.#consume = own === undefined ? hider : showStatement;
   }
 
-  /** Hides the reply to an internal statement up to the event `last`, or to its end if it fails. */
-  #hider(last: string, onEnd: (row: readonly string[] | undefined, event: string) => void): Consumer {
+  /** Hides the reply to internal statements. `onEnd` gets their last row, unless they fail. */
+  #hider(onEnd: (row: readonly string[] | undefined) => void): Consumer {
     let row: readonly string[] | undefined;
     let error: Message | undefined;
     return (name, message) => {
@@ -134,8 +155,8 @@ export class MessageInterceptor {
         this.FieldClass = (message.fields![0] as object).constructor as FieldClass;
       else if (name === "dataRow") row = message.fields as string[];
       else if (name === "errorMessage") error = message;
-      else if (name === last || name === "readyForQuery" || isDisconnect(name)) {
-        onEnd(error === undefined ? row : undefined, name);
+      else if (name === "readyForQuery" || isDisconnect(name)) {
+        onEnd(error === undefined ? row : undefined);
         // The client is told why the server has closed the connection.
         if (error !== undefined && isDisconnect(name)) this.#receive("errorMessage", error);
       }

@@ -64,7 +64,7 @@ export function createAttachedParts(shared: SharedParts, parse: Parse): Attached
   const checks = new LogChecks({ objects, local, shared, unlogged, savings });
   const statements = new Statements(parse);
   const turn = new IoTurn();
-  const unwatched = new UnwatchedReads({ installer, signals, objects }, runtime);
+  const unwatched = new UnwatchedReads({ installer, follower, objects }, runtime);
   const reader = new StatementReader(
     {
       statements,
@@ -79,7 +79,7 @@ export function createAttachedParts(shared: SharedParts, parse: Parse): Attached
       onUnwatched(read, refusal) {
         // Triggers would only cost time until a catch-up has reached the cluster.
         if (freshness.state === undefined || !read.session.isPending(read.call)) return refusal;
-        return unwatched.explain(read, refusal, follower.definitions?.id ?? "");
+        return unwatched.explain(read, refusal);
       },
     },
     runtime,

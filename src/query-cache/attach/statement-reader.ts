@@ -3,35 +3,34 @@ import type { RingcacheError } from "../../base/errors.ts";
 import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { rolesSql } from "../analysis/definitions-sql.ts";
-import type { Parameter } from "../analysis/operands.ts";
 import { mayBeRelativeTime, relativeTimeRefusal } from "../analysis/relative-time.ts";
 import { type Freshness, slowError } from "../freshness.ts";
 import type { QueryWarnings } from "../query-warnings.ts";
-import { needsTriggers, type Refusal } from "../refusals.ts";
+import { failed, needsTriggers, otherServer, type Refusal, unreadable } from "../refusals.ts";
 import type { Signals } from "../signals.ts";
+import { riseFactor } from "../statistics/fast-time.ts";
 import type { LookupTime, Savings } from "../statistics/savings.ts";
 import type { StrandedWriters } from "../stranded-writers.ts";
 import type { AttachedState } from "./attached-follower.ts";
 import type { Budget } from "./budget.ts";
-import type { ClientSession } from "./client-session.ts";
+import type { ClientSession, Execution } from "./client-session.ts";
 import type { Context } from "./context.ts";
 import { digestOf } from "./digest.ts";
-import type { Call } from "./hooks.ts";
 import type { IoTurn } from "./io-turn.ts";
 import type { LocalResults, Result } from "./local-results.ts";
+import type { Checked } from "./message-interceptor.ts";
 import { Recording } from "./recorded-result.ts";
-import { lengthMax, type Statement, type Statements } from "./statements.ts";
+import { lengthMax, type Statements } from "./statements.ts";
 
-export interface StatementRead {
-  readonly call: Call;
+export interface StatementRead extends Execution {
   readonly session: ClientSession;
-  readonly statement: Statement;
-  readonly parameters: readonly Parameter[];
 }
 
 interface AdmittedRead extends StatementRead {
   /** Identifies the statement with its parameters. */
   readonly id: string;
+  /** The expected time of a miss with these parameters. */
+  readonly statementMs: number;
   readonly wantsResult: boolean;
   /** The budget has already allowed this read extra work. */
   readonly isInBudget: boolean;
@@ -47,8 +46,8 @@ export interface ReaderParts {
   readonly stranded: StrandedWriters;
   readonly turn: IoTurn;
   readonly savings: Savings;
-  /** Called before a statement is sent because its tables lack triggers. Returns the cause of that. */
-  onUnwatched(read: StatementRead, refusal: Refusal): Refusal | Promise<Refusal>;
+  /** Called before a statement is sent because its tables lack triggers. Returns the cause of that, or undefined if it has sent the statement. */
+  onUnwatched(read: StatementRead, refusal: Refusal): Refusal | undefined;
 }
 
 /** A result, or the circumstances under which to store one. */
@@ -69,7 +68,6 @@ const waitMsMax = 250;
 const shortWaitMs = 5;
 /** Longer parameters are replaced by their digest in a key. */
 const keyLengthMax = 200;
-const unreadable = { message: "the connection's settings or roles can't be read" };
 const catchingUp = { message: "the process is catching up" };
 const overBudget = { message: "writes are too frequent for its hits to pay" };
 const neverRepeats = { message: "its recent calls had no hits" };
@@ -95,19 +93,30 @@ export class StatementReader {
     const { freshness, budget, results, turn } = this.#parts;
     const { state } = freshness;
     const { stats } = statement;
+    const values = JSON.stringify(parameters);
+    const id = statement.id + (values.length > keyLengthMax ? digestOf(values) : values);
+    const known = results.store.get(session.context.lastId + id);
+    const statementMs = stats.timeOf(known);
     const needsWork =
       state !== undefined &&
       "reading" in state &&
       (freshness.isBehind() || session.context.needsProbe(state));
-    if (needsWork && !budget.allows(stats.time.ms)) {
+    if (needsWork && !budget.allows(statementMs)) {
       send(read, overBudget);
       return;
     }
-    const values = JSON.stringify(parameters);
-    const id = statement.id + (values.length > keyLengthMax ? digestOf(values) : values);
     const wantsResult = stats.wantsResult();
-    if (wantsResult || results.store.get(session.context.lastId + id) !== undefined) {
-      const admitted = { call, session, statement, parameters, id, wantsResult, isInBudget: needsWork };
+    if (wantsResult || known !== undefined) {
+      const admitted = {
+        call,
+        session,
+        statement,
+        parameters,
+        id,
+        statementMs,
+        wantsResult,
+        isInBudget: needsWork,
+      };
       turn.after(() => this.#readThroughCache(admitted));
     } else this.refuse(read, stats.refusal ?? neverRepeats);
   }
@@ -115,8 +124,7 @@ export class StatementReader {
   /** Sends the statement uncached. */
   refuse(read: StatementRead, refusal: Refusal): void {
     const cause = needsTriggers(refusal) ? this.#parts.onUnwatched(read, refusal) : refusal;
-    if (cause instanceof Promise) void cause.then((found) => send(read, found, refusal));
-    else send(read, cause, refusal);
+    if (cause !== undefined) send(read, cause, refusal);
   }
 
   /** Most lookups wait for nothing, and then need no promise. */
@@ -147,15 +155,16 @@ export class StatementReader {
     if ("message" in found || found.result === undefined) {
       savings.recordMiss(stats.tableNames, time, !("message" in found) && read.wantsResult);
       if ("message" in found) this.refuse(read, found);
-      else if (read.wantsResult) void this.#load(read, found);
+      else if (read.wantsResult) this.#load(read, found);
       else send(read, { message: this.#causeOf(found) }, null);
       return;
     }
     const { context, key, result } = found;
     results.recordHit(key, result);
-    budget.recordHit(stats.time.ms);
-    stats.recordHit(stats.time.ms - time.totalMs);
-    savings.recordHit(result.analysis!.tableNames, stats.time.ms, time);
+    const savedMs = stats.timeOf(result);
+    budget.recordHit(savedMs);
+    stats.recordHit(savedMs - time.totalMs);
+    savings.recordHit(result.analysis!.tableNames, savedMs, time);
     const replay = (): void => {
       if (!session.isPending(call)) return;
       session.keepAlive.afterHit(context.keepAliveMs);
@@ -197,8 +206,7 @@ export class StatementReader {
     const hasResult = first.result !== undefined;
     // A miss catches up too, or a later reading would outdate its result with a change that the result already shows.
     if (!hasResult && !signals.areNear && !freshness.isBehind(neededMs)) return first;
-    if (!read.isInBudget && !budget.allows(read.statement.stats.time.ms))
-      return hasResult ? overBudget : first;
+    if (!read.isInBudget && !budget.allows(read.statementMs)) return hasResult ? overBudget : first;
     return freshness.wait(neededMs, this.#waitMsOf(read, neededMs, hasResult)).then((current) => {
       if (current === slowError) return hasResult ? catchingUp : first;
       if (current instanceof Error) return this.#bypass(current);
@@ -210,8 +218,7 @@ export class StatementReader {
   #find({ statement, parameters, id }: AdmittedRead, state: AttachedState, context: Context): Found {
     const { statements, results } = this.#parts;
     if (context.refusal !== undefined) return { message: context.refusal };
-    if (!state.reading.head.origin.startsWith(context.origin))
-      return { message: "the connection leads to another database or server", refusal: "otherDatabase" };
+    if (!state.reading.head.origin.startsWith(context.origin)) return otherServer;
     const key = context.id + id;
     let result = results.get(key);
     if (result?.analysis?.fingerprint !== state.reading.fingerprint) {
@@ -239,8 +246,8 @@ export class StatementReader {
     return reason;
   }
 
-  #waitMsOf({ call, statement }: StatementRead, neededMs: number, hasResult: boolean): number {
-    const usefulMs = Math.max(shortWaitMs, hasResult ? statement.stats.time.ms : 0);
+  #waitMsOf({ call, statementMs }: AdmittedRead, neededMs: number, hasResult: boolean): number {
+    const usefulMs = Math.max(shortWaitMs, hasResult ? statementMs : 0);
     if (this.#parts.freshness.expectedMs(neededMs) > usefulMs) return 0;
     const leftMs = call.queuedAtMs + call.timeoutMs / 4 - this.#runtime.monotonicMs();
     return Math.min(hasResult ? waitMsMax : shortWaitMs, leftMs);
@@ -252,18 +259,15 @@ export class StatementReader {
   }
 
   /** Executes a miss, and stores its result. */
-  async #load(read: AdmittedRead, lookup: Lookup): Promise<void> {
-    const { state, context, key } = lookup;
-    const { call, session, statement, parameters } = read;
+  #load(read: AdmittedRead, lookup: Lookup): void {
+    const { state, context, key, outdated } = lookup;
+    const { call, session, statement } = read;
     const { results, budget, freshness } = this.#parts;
-    const { stats } = statement;
     if (!session.isPending(call)) return;
-    if (parameters.some((value) => mayBeRelativeTime(String(value))))
-      return send(read, { message: relativeTimeRefusal });
-    if (context.isPooled) {
-      if (!budget.allows(stats.time.ms))
-        return send(read, { message: "behind a pooler, its hits don't pay for its misses" });
-      budget.spend("probe");
+    const unstorable = this.#whyUnstorable(read, context);
+    if (unstorable !== undefined) {
+      send(read, unstorable);
+      return;
     }
     // Catch-ups miss a role that is granted and revoked between two of them, so a shape must succeed once with the roles they saw.
     const permission = statement.shapeId + context.id + state.reading.fingerprint;
@@ -271,41 +275,42 @@ export class StatementReader {
     const loadedAt = results.clock.now;
     const recording = new Recording(statement.latest.columns);
     const cause = this.#causeOf(lookup);
-    session.startTiming(stats);
-    const checkSql = `SELECT ${context.check.sql}${checksRoles ? `, ${rolesSql}` : ""}`;
-    const checked = await session.interceptor.record(checkSql, statement.text, parameters, recording);
-    if (checked === "unsent") {
-      session.context.distrust();
-      return send(read, unreadable);
-    }
-    let refusal: string | undefined;
-    if (checked === undefined) return stats.recordMiss(cause);
-    if (checksRoles && checked[1] !== state.definitions.roles) freshness.expire();
-    else if (checked[0] !== context.check.expected) session.context.forget();
-    else {
+    const store = (checked: Checked): string | undefined => {
+      if (checked === unreadable) session.context.distrust();
+      if ("message" in checked) return checked === failed ? undefined : checked.message;
+      if (checksRoles && checked.row[1] !== state.definitions.roles) return void freshness.expire();
+      if (checked.row[0] !== context.check.expected) return void session.context.forget();
       this.#permitted.set(permission, true);
       budget.recordMiss();
       statement.latest.columns = recording.columns;
-      refusal = results.add(key, recording, loadedAt);
-    }
-    stats.recordMiss(refusal ?? cause, refusal === undefined ? undefined : { message: refusal });
+      const loadMs = Math.min(checked.durationMs, riseFactor * (outdated?.loadMs ?? Infinity));
+      return results.add(key, recording, loadedAt, loadMs);
+    };
+    const onChecked = (checked: Checked): void => {
+      const message = store(checked);
+      statement.stats.recordMiss(message ?? cause, message === undefined ? undefined : { message });
+    };
+    session.sendChecked(
+      read,
+      `${context.check.sql}${checksRoles ? `, ${rolesSql}` : ""}`,
+      onChecked,
+      recording,
+    );
+  }
+
+  #whyUnstorable({ parameters, statementMs }: AdmittedRead, { isPooled }: Context): Refusal | undefined {
+    const { budget } = this.#parts;
+    if (parameters.some((value) => mayBeRelativeTime(String(value)))) return { message: relativeTimeRefusal };
+    if (!isPooled) return undefined;
+    if (!budget.allows(statementMs)) return { message: "behind a pooler, its hits don't pay for its misses" };
+    budget.spend("probe");
+    return undefined;
   }
 }
 
-/**
- * Sends the statement uncached, with the parameters as serialized earlier: the application may have mutated them since. `refusal` is
- * the one that `cause` explains, or null if the statement could have used the cache.
- */
-function send(
-  { call, session, statement: { stats }, parameters }: StatementRead,
-  cause: Refusal,
-  refusal: Refusal | null = cause,
-): void {
-  if (!session.isPending(call)) return;
-  const { values } = call.query;
-  stats.recordMiss(cause.message, refusal ?? undefined);
-  session.startTiming(stats);
-  call.query.values = parameters;
-  call.send();
-  call.query.values = values;
+/** Sends the statement uncached. `refusal` is the one that `cause` explains, or null if the statement could have used the cache. */
+function send(read: StatementRead, cause: Refusal, refusal: Refusal | null = cause): void {
+  if (!read.session.isPending(read.call)) return;
+  read.statement.stats.recordMiss(cause.message, refusal ?? undefined);
+  read.session.sendLate(read);
 }

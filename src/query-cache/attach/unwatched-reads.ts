@@ -4,19 +4,15 @@ import type { Runtime } from "../../base/runtime.ts";
 import type { AutoInstaller } from "../install/auto-installer.ts";
 import { RequestPauses } from "../install/request-pauses.ts";
 import type { Objects } from "../objects.ts";
-import { type Refusal, type UnwatchedCause, unwatchedBecause } from "../refusals.ts";
-import type { Signals } from "../signals.ts";
-import { textArray } from "../sql.ts";
-import type { QualifiedName } from "../tables.ts";
+import { failed, type Refusal, unwatchedBecause } from "../refusals.ts";
+import { type Relation, type Resolved, resolveSql } from "../relations.ts";
+import type { AttachedFollower } from "./attached-follower.ts";
 import { digestOf } from "./digest.ts";
+import type { Checked } from "./message-interceptor.ts";
 import type { StatementRead } from "./statement-reader.ts";
 
-interface Relation extends QualifiedName {
-  readonly obstacle: UnwatchedCause | null;
-}
-
-/** What a statement's names mean on its connection. Those without triggers come first. */
-interface Resolved {
+/** What a statement's names mean on its connection. */
+interface Known {
   readonly relations: readonly Relation[];
   /** Why no trigger can help. */
   readonly obstacle: Refusal | undefined;
@@ -26,7 +22,7 @@ type Repetition = "requested" | "written" | "noRepeat";
 
 export interface UnwatchedParts {
   readonly installer: AutoInstaller | undefined;
-  readonly signals: Signals;
+  readonly follower: Pick<AttachedFollower, "definitions" | "origin">;
   readonly objects: Objects;
 }
 
@@ -37,8 +33,8 @@ const debtMax = 10 * writesPerRepeat;
 export class UnwatchedReads {
   readonly #parts: UnwatchedParts;
   readonly #pauses: RequestPauses;
-  /** By shape and context. */
-  readonly #resolved = new RecentMap<Resolved>(1_000);
+  /** By shape, endpoint and context. */
+  readonly #known = new RecentMap<Known>(1_000);
   /** This process's writes, by table. */
   readonly #writes = new RecentMap<number>(1_000);
   /** The writes of a statement's tables at its last call with certain values. */
@@ -55,32 +51,33 @@ export class UnwatchedReads {
     for (const name of targets) this.#writes.set(name, (this.#writes.get(name) ?? 0) + 1);
   }
 
-  /** Replaces `refusal` by its cause. The statement may have to wait, because only its own connection knows which tables its names mean. */
-  explain(read: StatementRead, refusal: Refusal, definitionsVersion: string): Refusal | Promise<Refusal> {
+  /** Returns the cause of `refusal`. Or it sends the statement with a check that finds the cause, and returns undefined. */
+  explain(read: StatementRead, refusal: Refusal): Refusal | undefined {
     const { session, statement } = read;
-    const { installer } = this.#parts;
-    const shape = statement.shapeId + session.context.lastId;
+    const { installer, follower, objects } = this.#parts;
+    const shape = statement.shapeId + session.endpoint + session.context.lastId;
     const repetition = installer && this.#repetitionOf(read);
-    const known = this.#resolved.get(shape);
-    const isRequest = repetition === "requested" && !this.#pauses.has(shape + definitionsVersion);
-    if (!isRequest && (known !== undefined || statement.stats.calls < 2))
-      return this.#causeOf(known, repetition, refusal);
-    if (isRequest) this.#pauses.start(shape + definitionsVersion);
-    const sql = resolveSql(this.#parts.objects, statement.syntax.sources.keys());
-    return session.interceptor.select(sql).then((row) => {
-      const resolved = this.#resolved.set(shape, this.#resolvedOf(row, refusal));
-      const sqlNames = resolved.relations.map(({ name }) => name);
-      if (isRequest && resolved.obstacle === undefined && sqlNames.length > 0)
+    const known = this.#known.get(shape);
+    const request = shape + follower.definitions?.id;
+    const isRequest = repetition === "requested" && !this.#pauses.has(request);
+    const needsCheck = isRequest || (known === undefined && statement.stats.calls > 1);
+    if (!needsCheck || !session.mayCheckBehind(read)) return this.#causeOf(known, repetition, refusal);
+    if (isRequest) this.#pauses.start(request);
+    session.sendChecked(read, resolveSql(objects, statement.syntax.sources.keys()), (checked) => {
+      const found = this.#known.set(shape, this.#knownFrom(checked));
+      const sqlNames = found.relations.map(({ name }) => name);
+      if (isRequest && found.obstacle === undefined && sqlNames.length > 0)
         installer!.requestForStatement(sqlNames);
-      return this.#causeOf(resolved, repetition, refusal);
+      statement.stats.recordMiss(this.#causeOf(found, repetition, refusal).message, refusal);
     });
+    return undefined;
   }
 
   /** A repeat counts only without a write in between, and not if it is a rare one among many writes, as of a table of sessions. */
-  #repetitionOf({ statement: { id, shapeId, syntax }, parameters }: StatementRead): Repetition {
+  #repetitionOf({ session, statement: { id, shapeId, syntax }, parameters }: StatementRead): Repetition {
     let writes = 0;
     for (const name of syntax.relations) writes += this.#writes.get(name) ?? 0;
-    const call = digestOf(id + JSON.stringify(parameters));
+    const call = digestOf(id + session.endpoint + JSON.stringify(parameters));
     const before = this.#calls.get(call);
     this.#calls.set(call, writes);
     const shape = this.#shapes.get(shapeId) ?? this.#shapes.set(shapeId, { writes, debt: 0 });
@@ -91,16 +88,16 @@ export class UnwatchedReads {
     return before === writes && shape.debt === 0 ? "requested" : "written";
   }
 
-  #resolvedOf(row: readonly string[] | undefined, { table }: Refusal): Resolved {
-    const [database, json] = row ?? [];
-    const relations = JSON.parse(json ?? "[]") as Relation[];
-    if (database !== undefined && database !== (this.#parts.signals.database ?? database))
-      return { relations, obstacle: unwatchedBecause("otherDatabase", relations[0]?.name ?? table ?? "it") };
+  #knownFrom(checked: Checked): Known {
+    if ("message" in checked) return { relations: [], obstacle: checked === failed ? undefined : checked };
+    const { origin, relations } = JSON.parse(checked.row[0]!) as Resolved;
+    if (this.#parts.follower.origin?.startsWith(origin) === false)
+      return { relations, obstacle: unwatchedBecause("otherDatabase", relations[0]?.name ?? "it") };
     const found = relations.find(({ obstacle }) => obstacle !== null);
     return { relations, obstacle: found && unwatchedBecause(found.obstacle!, found.name) };
   }
 
-  #causeOf(resolved: Resolved | undefined, repetition: Repetition | undefined, refusal: Refusal): Refusal {
+  #causeOf(resolved: Known | undefined, repetition: Repetition | undefined, refusal: Refusal): Refusal {
     if (resolved?.obstacle !== undefined || repetition === undefined) return resolved?.obstacle ?? refusal;
     for (const relation of resolved?.relations ?? []) {
       const cause = this.#parts.installer!.refusalOf(relation);
@@ -108,15 +105,4 @@ export class UnwatchedReads {
     }
     return unwatchedBecause(repetition, resolved?.relations[0]?.name ?? refusal.table ?? "it");
   }
-}
-
-/** Selects the database, and the {@link Relation}s as JSON. The name of a CTE resolves to nothing. */
-function resolveSql({ functionPrefix }: Objects, names: Iterable<string>): string {
-  return `SELECT pg_catalog.current_database(), pg_catalog.json_agg(pg_catalog.json_build_object(
-      'name', pg_catalog.format('%I.%I', nspname, relname), 'schema', nspname, 'relation', relname,
-      'obstacle', CASE WHEN relpersistence = 't' THEN 'temporary' WHEN nspname ~ '^(pg_|information_schema$)' THEN 'systemTable'
-        WHEN relkind IN ('v', 'm') THEN 'view' WHEN relkind NOT IN ('r', 'p') THEN 'unsupported' WHEN relrowsecurity THEN 'rowSecurity' END)
-      ORDER BY EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid AND tgfoid::pg_catalog.regproc::text ~ '${functionPrefix}'), relname)
-    FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
-    WHERE c.oid = ANY (ARRAY(SELECT pg_catalog.to_regclass(pg_catalog.unnest(${textArray(names)}))::pg_catalog.oid))`;
 }

@@ -105,12 +105,11 @@ export class AutoInstaller {
     this.#request({ sqlNames, isInReads: false });
   }
 
-  /** Only the connection of ringcache resolves this name, because the factory may have used any. */
-  requestForFactory(sqlName: string, isInReads: boolean): void {
-    const key = sqlName + isInReads + this.#fingerprint;
+  requestForFactory(sqlName: string): void {
+    const key = sqlName + this.#fingerprint;
     if (this.#pauses.has(key)) return;
     this.#pauses.start(key);
-    this.#request({ sqlNames: [sqlName], isInReads });
+    this.#request({ sqlNames: [sqlName], isInReads: true });
   }
 
   /** Call it with each check of the catalog, because a migration may have outdated a trigger. */

@@ -27,6 +27,11 @@ export class ShapeStats {
     this.#statement = statement;
   }
 
+  /** What a hit on this result saves. Its values may make it far slower than the shape's fastest call, which includes the round trip. */
+  timeOf(result: { readonly loadMs: number } | undefined): number {
+    return Math.max(this.time.ms, result?.loadMs ?? 0);
+  }
+
   /** Whether a miss should store its result. Call it once per cacheable call. */
   wantsResult(): boolean {
     // Multiplying by the golden ratio spreads the samples, so that they don't always fall on the same calls of a cycle.

@@ -1,4 +1,5 @@
 import { AsyncResource } from "node:async_hooks";
+import type { Client } from "pg";
 import { expect, test, vi } from "vitest";
 import type { Reads } from "../../../src/adapters/postgres.ts";
 import { seven, useServer } from "../shop.ts";
@@ -11,6 +12,13 @@ const categoryOfSeven = "SELECT name FROM products p JOIN categories c ON c.id =
 function resultOf<V>({ queries }: Application, key: string, reads: Reads, load: () => Promise<V>) {
   const factory = vi.fn(load);
   return Object.assign(() => queries.getOrSet(key, factory, { ttl: "1h", reads }), { factory });
+}
+
+async function isStored(read: ReturnType<typeof resultOf>): Promise<boolean> {
+  await read();
+  read.factory.mockClear();
+  await read();
+  return read.factory.mock.calls.length === 0;
 }
 
 test("a result depends on a listed table that its factory reads, and a warning names it once that repeats", async () => {
@@ -88,6 +96,16 @@ test.each(["miss", "hit"])("a nested call that is a %s adds its reads to the out
   expect([await outer(), shop.warnings]).toEqual([[{ name: "mate" }], []]);
 });
 
+test("a nested call's statement doesn't make it depend on the outer call's tables", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const inner = resultOf(app, "inner", { categories: true }, () => app.rows("TABLE categories"));
+  await resultOf(app, "outer", seven, inner)();
+  await app.rows("UPDATE products SET price = 11");
+  await inner();
+  expect([inner.factory.mock.calls.length, shop.warnings]).toEqual([1, []]);
+});
+
 test("other statements keep hitting while a factory runs", async () => {
   const shop = await empty();
   const app = await attach(shop);
@@ -160,7 +178,12 @@ test("a schema in a factory's statement tells tables of the same name apart", as
   await Promise.all([both(), other()]);
   await app.rows("UPDATE listed.products SET price = 2");
   expect([await both(), await other()]).toEqual([[{ price: 2 }], [{ price: 1 }]]);
-  expect(other.factory).toHaveBeenCalledTimes(1);
+  await app.rows("UPDATE unlisted.products SET price = 3");
+  expect(await other()).toEqual([{ price: 3 }]);
+  expect(shop.warnings).toEqual([
+    expect.stringContaining("has read listed.products, but in its reads, products means another table"),
+    expect.stringContaining("unlisted.products is not a watched table"),
+  ]);
 });
 
 test("a factory of another query cache in the process doesn't get an outdated hit through a batched statement", async () => {
@@ -177,4 +200,95 @@ test("a factory of another query cache in the process doesn't get an outdated hi
   await app.cached(bySeven);
   await shop.sql("UPDATE products SET price = 11");
   expect(await read()).toEqual([{ price: 11 }]);
+});
+
+test.for(["cached", "bypassed"])(
+  "no other caller gets the price that a factory has read in a transaction, while queries are %s",
+  async (state) => {
+    const shop = await empty();
+    const app = await attach(shop);
+    if (state === "bypassed") await app.queries.uninstall(["products"]);
+    const other = await app.connect();
+    const read = (on: Client) => resultOf(app, "price", seven, () => app.rows(bySeven, on))();
+    await app.rows("BEGIN; UPDATE products SET price = 1");
+    // Without the cache, only the callers that have waited for the same load share the next one.
+    const first = state === "bypassed" && read(other);
+    expect(await Promise.all([read(app.client), read(other)])).toEqual([[{ price: 1 }], [{ price: 10 }]]);
+    await first;
+    await app.rows("ROLLBACK");
+    expect(await read(app.client)).toEqual([{ price: 10 }]);
+    expect(shop.warnings.join()).toContain(state === "cached" ? "inside a transaction" : "a trigger on");
+  },
+);
+
+test("a tenant's search_path neither hides its changes nor gives its rows to others", async () => {
+  const shop = await empty();
+  await shop.sql(`CREATE SCHEMA tenant; CREATE TABLE tenant.products AS SELECT 7 AS id, 99 AS price;
+    CREATE FUNCTION price() RETURNS int LANGUAGE sql AS '${bySeven}'`);
+  const app = await attach(shop, { tables: "auto" });
+  await app.queries.install(["products"]);
+  const tenant = await app.connect({ options: "-c search_path=tenant,public" });
+  for (const sql of [bySeven, "SELECT price()"]) {
+    const read = (on: Client) => resultOf(app, sql, seven, () => app.rows(sql, on))();
+    for (const price of [98, 97]) {
+      await app.rows(`UPDATE products SET price = ${price}`, tenant);
+      expect(await read(tenant)).toEqual([{ price }]);
+    }
+    expect(await read(app.client)).toEqual([{ price: 10 }]);
+  }
+  expect(shop.warnings).toEqual([expect.stringContaining("has read tenant.products, but in its reads")]);
+
+  const read = resultOf(app, "tenant", { "tenant.products": { id: 7 } }, () => app.rows(bySeven, tenant));
+  await expect.poll(() => isStored(read), { timeout: 20_000 }).toBe(true);
+  await app.rows("UPDATE products SET price = 96", tenant);
+  expect(await read()).toEqual([{ price: 96 }]);
+});
+
+test.for([
+  ["CREATE TEMP TABLE products AS TABLE products", bySeven, "is a temporary table"],
+  ["ALTER TABLE products ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY", bySeven, "row-level security"],
+  ["CREATE MATERIALIZED VIEW prices AS TABLE products", "TABLE prices", "not a watched table"],
+  ["", `BEGIN; UPDATE products SET price = 1; ${bySeven}; ROLLBACK`, "not a query"],
+  ["", "SELECT 1 / 0 FROM products", "has failed"],
+  ["another database", bySeven, "another database"],
+])("after %j, a factory that runs %j isn't stored", async ([setUp, sql, reason]) => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const isElsewhere = setUp === "another database";
+  const client = isElsewhere ? await app.connect({ connectionString: (await empty()).urlFor() }) : app.client;
+  if (!isElsewhere) await client.query(setUp!);
+  const read = resultOf(app, "key", seven, () => client.query(sql!).then(() => 1, String));
+  expect(await isStored(read)).toBe(false);
+  expect(vi.mocked(process.emitWarning).mock.calls.join()).toContain(reason);
+});
+
+test("a factory is stored whichever way it reads, and follows the tables and the definition of a view", async () => {
+  const shop = await empty();
+  await shop.sql(`CREATE VIEW names AS ${categoryOfSeven}; CREATE VIEW outer_names AS TABLE names;
+    CREATE FUNCTION price() RETURNS int LANGUAGE sql AS '${bySeven}'; ALTER TABLE products ENABLE ROW LEVEL SECURITY`);
+  const app = await attach(shop);
+  const { default: Cursor } = await import("pg-cursor" as string);
+  const byId = { name: "price", text: "SELECT price FROM products WHERE id = $1", values: [7] };
+  const ways = {
+    function: () => app.rows("SELECT price()"),
+    named: () => app.rows(byId),
+    "only a name": () => app.rows({ ...byId, text: undefined as never }),
+    cursor: () => app.client.query(new Cursor(byId.text, [7])).read(10),
+    binary: () => app.rows({ text: byId.text, values: [7], binary: true } as never),
+    script: () => app.client.query(`SELECT 1; ${bySeven}`).then((results) => Object(results)[1].rows),
+    dollars: () => app.rows(`${bySeven} AND '$1' <> ''`),
+    catalog: () => app.rows(`${bySeven} AND EXISTS (TABLE pg_tables)`),
+  };
+  for (const [name, load] of Object.entries(ways)) {
+    const read = resultOf(app, name, seven, load);
+    expect([await read(), await isStored(read)], name).toEqual([[{ price: 10 }], true]);
+  }
+  expect(shop.warnings).toEqual([]);
+
+  const read = resultOf(app, "view", seven, () => app.rows("TABLE outer_names"));
+  expect(await isStored(read)).toBe(true);
+  await app.rows("UPDATE categories SET name = 'mate'");
+  expect(await read()).toEqual([{ name: "mate" }]);
+  await app.rows("CREATE OR REPLACE VIEW names AS SELECT upper(name) AS name FROM categories WHERE id = 1");
+  expect(await read()).toEqual([{ name: "MATE" }]);
 });

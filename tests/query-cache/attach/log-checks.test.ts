@@ -1,6 +1,7 @@
 /** A write to a table without triggers keeps its process's hits, unless a commit precedes it that they lack. */
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
+import { text as textOf } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import type { Client } from "pg";
 import { expect, onTestFinished, test, vi } from "vitest";
@@ -158,6 +159,17 @@ test("no read after a write lacks an earlier commit, while others commit and wri
     }),
   );
   expect(app.hits() - hits).toBeGreaterThan(200);
+});
+
+test("COPY TO can follow a write that has failed, although the reply to that write's check is late", async () => {
+  const { app, untilChecked } = await withSessions();
+  const { to: copyTo } = await import("pg-copy-streams" as string);
+  for (let i = 0; i < 20; i++) {
+    await expect(app.rows("INSERT INTO sessions VALUES (1)")).rejects.toThrow("duplicate");
+    const stream = app.client.query(copyTo("COPY (SELECT id FROM sessions) TO STDOUT"));
+    expect(await textOf(stream as never)).toBe("1\n");
+    await untilChecked();
+  }
 });
 
 test("errors, locks, streams, transactions and serializable sessions suspend hits, and leave the connection usable", async () => {

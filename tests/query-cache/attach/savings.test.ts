@@ -158,3 +158,21 @@ test("a table that getOrSet needs, or that only another application lists, gets 
     },
   ]);
 });
+
+test("a large tenant's result is worth its own load time, although a small tenant's call is fast", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const ofSize = (rows: number) => ({
+    text: "SELECT count(*) FROM products, generate_series(1, $1)",
+    values: [rows],
+  });
+  const worthOf = async (rows: number) => {
+    await app.cached(ofSize(rows));
+    const before = app.queries.status().avoided!.database_ms;
+    for (let i = 0; i < 10; i++) await app.rows(ofSize(rows));
+    return app.queries.status().avoided!.database_ms - before;
+  };
+  for (let rows = 1; rows < 10; rows++) await app.rows(ofSize(rows));
+  const small = await worthOf(10);
+  expect(await worthOf(2_000_000)).toBeGreaterThan(5 * small);
+});

@@ -112,8 +112,11 @@ test("comments aren't part of the key, except planner hints, and still reach the
   ])
     expect(await app.isHit(sql), sql).toBe(false);
   const traced = `${bySeven} /*${trace()}*/`;
-  await app.rows(traced);
-  expect(await shop.sql("SELECT query FROM pg_stat_activity")).toContainEqual({ query: traced });
+  const locker = await shop.connect();
+  await locker.query("BEGIN; LOCK products");
+  const blocked = app.rows(traced);
+  await expect.poll(() => shop.sql("SELECT query FROM pg_stat_activity")).toContainEqual({ query: traced });
+  await Promise.all([locker.query("ROLLBACK"), blocked]);
   expect(await app.isHit(`${bySeven} /*${trace()}*/`)).toBe(true);
 });
 
