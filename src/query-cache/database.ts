@@ -1,15 +1,18 @@
 /** One connection to the primary, opened on demand. It keeps no session state, so it works behind a transaction pooler. */
+
 import { backoff } from "../base/backoff.ts";
 import { messageOf, RingcacheError } from "../base/errors.ts";
-import { type Runtime, raceTimeout } from "../base/runtime.ts";
+import { type Runtime, raceTimeout, type Timer } from "../base/runtime.ts";
 import type { PostgresClient, Row } from "../coordination/postgres/client.ts";
 import { isLoginRefused, ReadOnlyError, sqlStateOf } from "../coordination/postgres/errors.ts";
 import { connectToPrimary, requireVersion } from "../coordination/postgres/primary.ts";
 import { defaultSchema, type PostgresTarget } from "../coordination/postgres/url.ts";
 import { literal } from "./sql.ts";
 
-/** Connections close at this age, so that DNS changes take effect and an idle process holds no connection. */
+/** A connection is replaced at this age, so that DNS changes take effect. */
 const connectionLifeMs = 60_000;
+/** One that has been unused for this long by then gets no successor. */
+const idleMs = 30_000;
 /** Time for the server to report its own statement timeout. */
 const graceMs = 1_000;
 const refusedPauseMs = backoff({ firstMs: 250, maxMs: 10_000 });
@@ -32,13 +35,18 @@ export class Database {
   readonly #timeoutMs: number;
   readonly #settings: string;
   readonly #closing = new AbortController();
+  readonly #lender: Database | undefined;
   #client: PostgresClient | undefined;
+  #renewal: Timer | undefined;
+  #usedAtMs = 0;
   /** Set from a refused login until a successful one. */
   #refusal: { readonly error: RingcacheError; readonly count: number; readonly untilMs: number } | undefined;
   #queue: Promise<unknown> = Promise.resolve();
 
-  constructor(target: DatabaseTarget, runtime: Runtime, timeoutMs: number) {
+  /** While logins are refused, as after a password has expired, statements use the open connection of `lender`. */
+  constructor(target: DatabaseTarget, runtime: Runtime, timeoutMs: number, lender?: Database) {
     this.target = target;
+    this.#lender = lender;
     this.#runtime = runtime;
     this.#timeoutMs = timeoutMs;
     const searchPath =
@@ -55,9 +63,18 @@ export class Database {
    * keep the process alive. Throws CLOSED, DATABASE_UNAVAILABLE, and DATABASE_REFUSED with the server's error as its cause.
    */
   query(sql: string): Promise<Row | undefined> {
-    return this.#enqueue(() => this.#execute(sql)).catch((error: unknown) => {
-      throw this.#closing.signal.aborted ? closedError() : databaseErrorOf(error, this.target);
-    });
+    const runOn = (database: Database): Promise<Row | undefined> =>
+      database.#enqueue(() => database.#execute(this.#settings + sql, this.#timeoutMs));
+    const lender = this.#lender;
+    return runOn(this)
+      .catch((error: unknown) => {
+        if (error !== this.#refusal?.error || lender === undefined || lender.#client === undefined)
+          throw error;
+        return runOn(lender);
+      })
+      .catch((error: unknown) => {
+        throw this.#closing.signal.aborted ? closedError() : databaseErrorOf(error, this.target);
+      });
   }
 
   async close(): Promise<void> {
@@ -71,19 +88,20 @@ export class Database {
     return result;
   }
 
-  async #execute(sql: string): Promise<Row | undefined> {
+  async #execute(sql: string, timeoutMs: number): Promise<Row | undefined> {
     const isReused = this.#client !== undefined;
-    const client = this.#client ?? (await this.#connect());
+    const client = this.#client ?? this.#adopt(await this.#connect());
+    this.#usedAtMs = this.#runtime.monotonicMs();
     try {
-      const answer = client.query(this.#settings + sql);
-      const [row] = await raceTimeout(this.#runtime, answer, this.#timeoutMs + graceMs, () => {
-        throw new Error(`no answer within ${this.#timeoutMs} ms`);
+      const [row] = await raceTimeout(this.#runtime, client.query(sql), timeoutMs + graceMs, () => {
+        throw new Error(`no answer within ${timeoutMs} ms`);
       });
       return row;
     } catch (error) {
       if (!mayNeedAnotherServer(error)) throw error;
-      await this.#disconnect(client);
-      if (isReused) return await this.#execute(sql);
+      this.#forget(client);
+      await client.close(this.#runtime);
+      if (isReused) return await this.#execute(sql, timeoutMs);
       throw error;
     }
   }
@@ -111,18 +129,33 @@ export class Database {
       throw error;
     });
     this.#refusal = undefined;
-    const timer = this.#runtime.after(
-      connectionLifeMs,
-      () => void this.#enqueue(() => this.#disconnect(client)),
-    );
-    void client.ended.then(() => timer.cancel());
-    this.#client = client;
+    void client.ended.then(() => this.#forget(client));
     return client;
   }
 
-  #disconnect(client: PostgresClient): Promise<void> {
-    if (this.#client === client) this.#client = undefined;
-    return client.close(this.#runtime);
+  #adopt(client: PostgresClient): PostgresClient {
+    this.#client = client;
+    this.#renewal = this.#runtime.after(connectionLifeMs, () => void this.#renew(client));
+    return client;
+  }
+
+  #forget(client: PostgresClient): void {
+    if (this.#client !== client) return;
+    this.#client = undefined;
+    this.#renewal?.cancel();
+  }
+
+  /** Closes `old` only once another connection has logged in, because the password may have expired. Statements continue meanwhile. */
+  async #renew(old: PostgresClient): Promise<void> {
+    const next = await this.#connect().catch(() => undefined);
+    await this.#enqueue(async () => {
+      const isCurrent = this.#client === old && !this.#closing.signal.aborted;
+      const isIdle = this.#runtime.monotonicMs() - this.#usedAtMs >= idleMs;
+      const kept = next === undefined ? old : isIdle ? undefined : next;
+      this.#forget(old);
+      if (isCurrent && kept !== undefined) this.#adopt(kept);
+      for (const client of [old, next]) if (client !== this.#client) void client?.close(this.#runtime);
+    });
   }
 }
 

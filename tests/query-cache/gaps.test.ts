@@ -1,7 +1,10 @@
 /** Changes that leave no trace in the log. */
-import { expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { type Runtime, systemRuntime } from "../../src/base/runtime.ts";
+import { parsePostgresUrl } from "../../src/coordination/postgres/url.ts";
+import { Database } from "../../src/query-cache/database.ts";
 import { needsPrograms } from "../support/requirements.ts";
-import { PostgresServer, startPgBouncer } from "../support/servers/postgres.ts";
+import { PostgresServer, startPgBouncer, urlOf } from "../support/servers/postgres.ts";
 import {
   expectBypassed,
   expectCached,
@@ -264,3 +267,76 @@ test.each(["crash", "promotion"])(
     }
   },
 );
+
+describe("a connection that is a minute old", () => {
+  const expire = "ALTER ROLE app VALID UNTIL '2000-01-01'";
+
+  /** Its minutes pass only in `passMinute`, and its host name leads to `address`. */
+  async function open() {
+    const server = await PostgresServer.start();
+    onTestFinished(() => server.stop());
+    const minutes = new Set<() => void>();
+    let skippedMs = 0;
+    const runtime: Runtime = {
+      ...systemRuntime,
+      monotonicMs: () => systemRuntime.monotonicMs() + skippedMs,
+      after(delayMs, fn) {
+        if (delayMs !== 60_000) return systemRuntime.after(delayMs, fn);
+        minutes.add(fn);
+        return { cancel: () => minutes.delete(fn) };
+      },
+    };
+    const address = { host: "127.0.0.1", port: server.port };
+    const target = { ...parsePostgresUrl(urlOf(server.port)), servers: [address] };
+    const database = new Database(target, runtime, 5_000);
+    onTestFinished(() => database.close());
+    const backendOf = (on = database) =>
+      on.query("SELECT pg_backend_pid() AS pid, inet_server_port() AS port");
+    const passMinute = async ({ isIdle = false } = {}) => {
+      skippedMs += 60_000;
+      if (!isIdle) await backendOf();
+      const [renew] = minutes;
+      minutes.clear();
+      renew!();
+      if (!isIdle) await expect.poll(() => minutes.size).toBe(1);
+    };
+    const connections = () => server.sql("SELECT FROM pg_stat_activity WHERE application_name = 'ringcache'");
+    const first = await backendOf();
+    return { server, runtime, address, database, first, minutes, backendOf, passMinute, connections };
+  }
+
+  test("is replaced while it is in use, and closed once it is idle", async () => {
+    const { first, backendOf, passMinute, connections } = await open();
+    await passMinute();
+    expect(await backendOf()).not.toEqual(first);
+    await expect.poll(connections).toHaveLength(1);
+    await passMinute({ isIdle: true });
+    await expect.poll(connections).toEqual([]);
+  });
+
+  test("stays while the password has expired, even if idle, and also serves installations", async () => {
+    const { server, runtime, database, first, minutes, backendOf, passMinute } = await open();
+    await server.sql(expire);
+    await passMinute({ isIdle: true });
+    await expect.poll(() => minutes.size).toBe(1);
+    expect(await backendOf()).toEqual(first);
+    const installer = new Database(database.target, runtime, 5_000, database);
+    expect(await backendOf(installer)).toEqual(first);
+    await installer.close();
+    expect(await backendOf()).toEqual(first);
+  });
+
+  test("leaves a former primary once the new one accepts the login", async () => {
+    const { address, first, backendOf, passMinute, connections } = await open();
+    const successor = await PostgresServer.start();
+    onTestFinished(() => successor.stop());
+    await successor.sql(expire);
+    address.port = successor.port;
+    await passMinute();
+    expect(await backendOf()).toEqual(first);
+    await successor.sql("ALTER ROLE app VALID UNTIL 'infinity'");
+    await passMinute();
+    expect(await backendOf()).toMatchObject({ port: String(successor.port) });
+    await expect.poll(connections).toEqual([]);
+  });
+});

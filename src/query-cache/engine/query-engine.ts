@@ -107,7 +107,8 @@ export class QueryEngine {
   /** Runs DDL on a connection of its own, so that catch-ups continue while it waits for locks. */
   async #runDdl(work: (database: Database) => Promise<unknown>): Promise<void> {
     this.#requireTarget();
-    const database = new Database(this.parts.database.target, this.#runtime, installTimeoutMs);
+    const shared = this.parts.database;
+    const database = new Database(shared.target, this.#runtime, installTimeoutMs, shared);
     await keptAlive(
       this.#runtime,
       work(database).finally(() => database.close()),
