@@ -139,7 +139,12 @@ export class AutoInstaller {
     const requests = this.#requests;
     this.#requests = new Map();
     this.#isDue = false;
-    this.#database = new Database(this.#parts.database.target, this.#runtime, timeoutMs);
+    this.#database = new Database(
+      this.#parts.database.target,
+      this.#runtime,
+      timeoutMs,
+      this.#parts.database,
+    );
     const isDone = await this.#attempt(this.#database, [...requests.values()]);
     await this.#database.close();
     this.#timer = undefined;
