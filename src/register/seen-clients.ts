@@ -86,7 +86,9 @@ function copyOf(client: object, hasOwnStream: boolean): ClientSettings {
     connectionParameters,
   } = client as ClientSettings;
   return {
-    ...{ host, port, database, user, password, ssl, sslNegotiation, enableChannelBinding },
+    ...{ host, port, database, user, ssl, sslNegotiation, enableChannelBinding },
     ...{ connectionParameters, hasOwnStream },
+    // `pg` calls it as a method.
+    password: typeof password === "function" ? password.bind(client) : password,
   };
 }

@@ -1,14 +1,16 @@
 /** How and when `ringcache/postgres/register` logs in to the application's database. */
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import { TestAuthority } from "../../support/certificates.ts";
+import { installDevelopmentTools } from "../../support/processes/development-project.ts";
 import { PostgresServer, type PostgresServerOptions, password } from "../../support/servers/postgres.ts";
-import { openShop, type Shop, useServer } from "../shop.ts";
+import { openShop, type Shop, useServer, watched } from "../shop.ts";
 import {
   listen,
   printed,
   projectOf,
   rolesOf,
   silently,
+  untilCached,
   withObjects,
   withPool,
   writeAndFetch,
@@ -175,6 +177,51 @@ describe("passwords", () => {
       .toBeGreaterThanOrEqual(2);
     expect(await run(pool + writeAndFetch(url), withoutPassword(shop))).toEqual(silently("0"));
     expect([program.stderr, count(/authentication failed/g)]).toEqual(["", 0]);
+  });
+
+  test("after the password of Sequelize's beforeConnect has expired, results are cached and tables get triggers", async () => {
+    const { shop } = await open();
+    const { serve } = projectOf(shop, {}, installDevelopmentTools("orms", ["--ignore-scripts"]));
+    const code = `import { Sequelize } from "sequelize";
+      const sequelize = new Sequelize(process.env.DATABASE_URL, { logging: false, pool: { max: 1 } });
+      sequelize.beforeConnect(async (config) => void (config.password = "${password}"));
+      const price = async () => (await sequelize.query("SELECT price FROM products WHERE id = 7", { plain: true })).price;
+      process.stdin.once("data", () => setInterval(() => sequelize.query("SELECT name FROM categories"), 20));
+      await price(); ${listen}`;
+    const { program, url } = await serve(code, withoutPassword(shop));
+    await shop.admin("ALTER ROLE app VALID UNTIL '2000-01-01'");
+    const overAMinuteOld = `SELECT FROM pg_stat_activity
+      WHERE application_name = 'ringcache' AND backend_start < now() - interval '65 s'`;
+    await expect.poll(() => shop.admin(overAMinuteOld), { interval: 500, timeout: 90_000 }).not.toEqual([]);
+    await untilCached(shop, async () => Number(await (await fetch(url)).text()));
+    program.send("now");
+    await expect.poll(() => watched(shop), { timeout: 30_000 }).toEqual(["categories", "products"]);
+    expect(program.stderr).toBe("");
+  }, 240_000);
+
+  test("the password of the application's latest connection replaces an expired one", async () => {
+    const { shop, serve } = await open();
+    const { program, url } = await serve(`${withPool} ${listen}
+      process.stdin.once("data", () => new pg.Client(process.env.DATABASE_URL.replace("${password}", "second")).connect());`);
+    const own = "FROM pg_stat_activity WHERE application_name = 'ringcache'";
+    await shop.admin(`ALTER ROLE app PASSWORD 'second'`);
+    await shop.admin(`SELECT pg_terminate_backend(pid, 5000) ${own}`);
+    program.send("now");
+    await expect.poll(() => shop.admin(`SELECT ${own}`), { timeout: 30_000 }).toHaveLength(2);
+    await untilCached(shop, async () => Number(await (await fetch(url)).text()));
+  });
+
+  test.for([
+    ["has connected", "await price();"],
+    ["belongs to an unused pool", ""],
+  ])("a password function's this is its client, which %s", async ([, before]) => {
+    const { shop, run } = await open();
+    const pool = poolOf(
+      shop,
+      `password() { return this instanceof pg.Client && { app: "${password}" }[this.user]; }`,
+    );
+    const code = `${pool} ${withObjects} ${before} await cache.whenJoined(); await queries.sync();`;
+    expect(await run(code, withoutPassword(shop))).toEqual(silently(""));
   });
 
   test("the cache uses a pool's password before its first query", async () => {
