@@ -11,6 +11,10 @@ export interface DefinitionsReply {
   readonly version: string;
   /** The value of {@link rolesSql}. */
   readonly roles: string;
+  /** The value of {@link referenceSystemsSql}. */
+  readonly reference_systems: string | null;
+  /** A time after the snapshot of this reply, in seconds since 1970 on the database's clock. */
+  readonly read_at: number;
   readonly functions: Effects;
   /** The functions whose first argument can be a row. */
   readonly row_functions: Effects;
@@ -40,11 +44,12 @@ const contextFunctions =
     /\s+/,
   );
 
-/**
- * The same for the extensions unaccent, pg_trgm (its operators, whose thresholds are settings) and PostGIS. Like PostGIS's immutable
- * functions, `ST_AsGeoJSON` of a row treats `spatial_ref_sys` as constant.
- */
+/** The same for the extensions unaccent, pg_trgm (its operators, whose thresholds are settings) and PostGIS. */
 const extensionContextFunction = "^(unaccent|((strict_)?word_)?similarity_(commutator_)?op|st_asgeojson)$";
+
+/** Functions of PostGIS and its companions that are declared immutable, but use tables other than `spatial_ref_sys`, or run given SQL. */
+const tableFunction =
+  "^((debug_)?standardize_address|(pagc_)?normalize_address|pprint_addy|is_pretype|geocode_intersection|get_tract|_checkedgelinking|_?st_mapalgebra.*|st_fromflatgeobuftotable)$";
 
 /** Volatile functions of PostgreSQL and its extensions that change neither rows nor the session's context. */
 const harmlessFunction =
@@ -69,8 +74,23 @@ export const rolesSql: string =
   digest(`pg_catalog.concat(ARRAY(SELECT xmin FROM pg_catalog.pg_auth_members ORDER BY xmin::text::bigint),
   ARRAY(SELECT (oid, rolname, rolsuper, rolinherit) FROM pg_catalog.pg_roles ORDER BY oid))`);
 
+/** PostGIS's `spatial_ref_sys`, and whether this role sees its rows. */
+const referenceTableSql = `(SELECT c.oid, has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
+    AND NOT row_security_active(c.oid) AS is_readable
+  FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig) WHERE extname = 'postgis') reference_table`;
+const isReferenceTableHidden = `EXISTS (SELECT FROM ${referenceTableSql} WHERE NOT is_readable)`;
+
 /**
- * An SQL expression that changes with the definitions and the roles' privileges. Its value is the same for every role.
+ * An expression that changes with the rows of `spatial_ref_sys`, or is null without them. They count as definitions, because names
+ * don't reveal their readers: those include `to_json` of a geometry, its input function, and the geography overloads of `ST_Distance`
+ * and `<->`. The table may not exist, and `ts_stat` is the only function that executes a given query in every build of PostgreSQL.
+ */
+const referenceSystemsSql = `(SELECT ${digest(`ARRAY(SELECT word FROM ts_stat(format(
+    'SELECT array_to_tsvector(ARRAY[concat(xmin, ''/'', count(*))]) FROM %s GROUP BY xmin', oid::regclass)) ORDER BY word COLLATE "C")::text`)}
+  FROM ${referenceTableSql} WHERE is_readable)`;
+
+/**
+ * An SQL expression that changes with the definitions and the roles' privileges. It is the same for all roles that see `spatial_ref_sys`.
  * Only its second word changes when a table gets its triggers, unless another relation has the same name.
  */
 export function versionSql(objects: Objects): string {
@@ -89,11 +109,13 @@ export function versionSql(objects: Objects): string {
   const names = (condition: string): string =>
     `ARRAY(SELECT (relnamespace, relname) FROM names WHERE ${condition} ORDER BY relnamespace, relname)`;
   return `(WITH names AS (SELECT relnamespace, relname, count(*) OVER (PARTITION BY relname) FROM ${namesakes(objects)})
-    SELECT ${digest(`concat(${versions.join(", ")}, ${rolesSql}, ${names("count > 1")})`)} || ' ' || ${digest(`concat(${names("count = 1")})`)})`;
+    SELECT ${digest(`concat(${versions.join(", ")}, ${rolesSql}, ${referenceSystemsSql}, ${names("count > 1")})`)} || ' ' || ${digest(`concat(${names("count = 1")})`)})`;
 }
 
 /** Each function's effect by its declaration. A user-defined function is never pure, because PostgreSQL doesn't verify its volatility. */
 const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_type, is_trusted, CASE
+    WHEN is_trusted AND provolatile <> 'v' AND (proname ~ '${tableFunction}' OR starts_with(proname, 'st_') AND ${isReferenceTableHidden})
+      THEN ${Effect.readOnly}
     WHEN p.oid < ${firstUserOid} AND proname = ANY (${textArray(contextFunctions)})
       OR is_trusted AND proname ~ '${extensionContextFunction}' THEN ${Effect.pure}
     WHEN NOT is_trusted THEN CASE provolatile WHEN 'v' THEN ${Effect.catalog} ELSE ${Effect.rows} END
@@ -150,6 +172,7 @@ const effectsSql = `effects (node, effect) AS (SELECT oid::bigint, effect FROM d
 /** The plain types. Excludes `aclitem` and most `reg` types (they print catalog names) and `timetz` (date-dependent). */
 const typesSql = `types (oid) AS (SELECT oid FROM pg_type t WHERE typtype = 'e' OR typtype IN ('b', 'r', 'm') AND typcategory <> 'A'
       AND typname !~ '^(reg(?!config$)|aclitem$|timetz$)' AND (oid < ${firstUserOid} OR ${isFromExtension("pg_type", "t.oid")})
+      AND NOT (typname IN ('geometry', 'geography', 'raster') AND ${isReferenceTableHidden})
     UNION SELECT t.oid FROM pg_type t JOIN types ON types.oid = coalesce(nullif(typbasetype, 0), typelem))`;
 
 /** One statement, whose column `json` is a {@link DefinitionsReply}. The built-in operators all depend only on settings. */
@@ -160,6 +183,7 @@ export function definitionsSql(objects: Objects): string {
     bodies AS (SELECT * FROM (${bodiesSql}) candidates WHERE total_bytes <= ${sourceBytesMax}),
     ${usesSql}, ${effectsSql}, ${typesSql}
   SELECT to_json(reply) AS json FROM (SELECT ${versionSql(objects)} AS version, ${rolesSql} AS roles,
+    ${referenceSystemsSql} AS reference_systems, date_part('epoch', clock_timestamp()) AS read_at,
     ${byName("SELECT name, effect FROM functions")} AS functions,
     ${byName("SELECT name, effect FROM functions JOIN pg_type t ON t.oid = first_type WHERE typcategory = 'C' OR typname ~ '^(any|record$)'")} AS row_functions,
     ${byName(`SELECT oprname, CASE WHEN o.oid < ${firstUserOid} THEN ${Effect.pure} ELSE effect END FROM pg_operator o JOIN functions f ON f.oid = oprcode`)} AS operators,

@@ -17,10 +17,18 @@ export class Definitions {
   /** See {@link DefinitionsReply.libraries}. */
   readonly libraries: readonly string[];
   readonly setReturningNames: ReadonlySet<string>;
+  /**
+   * When this process last found `spatial_ref_sys` changed, as in {@link DefinitionsReply.read_at}. PostGIS keeps each projection
+   * for the life of a backend, so one that had started by then may still compute with the earlier rows.
+   */
+  readonly referenceSystemsChangedAt: number | undefined;
   readonly #reply: DefinitionsReply;
   readonly #assessments = new WeakMap<Syntax, Assessment>();
 
-  constructor(reply: DefinitionsReply) {
+  constructor(reply: DefinitionsReply, previous?: Definitions) {
+    const earlier = previous === undefined ? null : previous.#reply.reference_systems;
+    const hasChanged = earlier !== null && earlier !== reply.reference_systems;
+    this.referenceSystemsChangedAt = hasChanged ? reply.read_at : previous?.referenceSystemsChangedAt;
     this.id = reply.version;
     this.version = resultsVersionOf(reply.version);
     this.roles = reply.roles;
@@ -64,6 +72,7 @@ export class Definitions {
     check("function", syntax.scalarFields, functions, Effect.pure);
     check("operator", syntax.operators, operators, Effect.catalog);
     check("view or row-level security of", syntax.relations, relations, Effect.pure);
+    if (syntax.targets.has("spatial_ref_sys")) result = atLeast(result, Effect.catalog, "it is a write");
     const unsafeType = [...syntax.types].find((name) => !cast_types.includes(name));
     if (unsafeType !== undefined) refuse(`it casts to the type ${unsafeType}`);
     // A function that a cast calls could write to tables other than the targets.
