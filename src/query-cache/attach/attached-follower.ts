@@ -85,7 +85,7 @@ export class AttachedFollower extends Follower {
 
   async #load(): Promise<Definitions> {
     const row = await this.#parts.database.query(definitionsSql(this.#parts.objects));
-    return new Definitions(JSON.parse(row!.json!));
+    return new Definitions(JSON.parse(row!.json!), this.definitions);
   }
 
   async #settingsOfLibrary(functionOid: string): Promise<string[]> {

@@ -35,11 +35,21 @@ const trackedSettings = "'TimeZone', 'DateStyle', 'client_encoding', 'standard_c
 /** Proxies and poolers have idle timeouts too, which a session can't read. */
 const keepAliveMsMax = { direct: 10_000, pooled: 2_000 };
 
+/** Gives a backend results of its own, unless it has started after `time`. See `Definitions.referenceSystemsChangedAt`. */
+const ownResultsSql = (time: number | undefined): string =>
+  time === undefined
+    ? ""
+    : `'backend', (SELECT CASE WHEN date_part('epoch', backend_start) > ${time} THEN 0 ELSE pid END
+      FROM pg_catalog.pg_stat_get_activity(pg_backend_pid())),`;
+
 /** `pg_settings` omits an extension's settings until the session has loaded its library, so those are read by name. */
-const contextSql = (extensionSettings: readonly string[]): string => `(WITH shown AS MATERIALIZED (
+const contextSql = ({
+  definitions,
+  extensionSettings,
+}: AttachedState): string => `(WITH shown AS MATERIALIZED (
     SELECT name, setting, boot_val, reset_val, source FROM pg_catalog.pg_settings)
   SELECT pg_catalog.json_build_object(
-    'origin', ${originSql}, 'database', current_database(), 'role', current_user,
+    'origin', ${originSql}, 'database', current_database(), 'role', current_user, ${ownResultsSql(definitions.referenceSystemsChangedAt)}
     'schemas', ARRAY(SELECT s FROM pg_catalog.unnest(current_schemas(true)) s WHERE s !~ '^pg_temp_'),
     'settings', pg_catalog.json_object_agg(name, setting ORDER BY name) FILTER (WHERE setting IS DISTINCT FROM boot_val),
     'is_altered', current_user <> session_user OR bool_or(setting <> reset_val AND source = 'session' AND name NOT IN (${trackedSettings})),
@@ -57,8 +67,8 @@ const contextSql = (extensionSettings: readonly string[]): string => `(WITH show
 /** Checks a direct connection's context. Apart from its own statements, only a reload or access to a schema changes it. */
 const directCheckSql = "pg_catalog.concat(pg_catalog.pg_conf_load_time(), pg_catalog.current_schemas(true))";
 
-export function probeSql(extensionSettings: readonly string[]): string {
-  return `SELECT ${contextSql(extensionSettings)}, ${directCheckSql}, pg_catalog.pg_backend_pid(),
+export function probeSql(state: AttachedState): string {
+  return `SELECT ${contextSql(state)}, ${directCheckSql}, pg_catalog.pg_backend_pid(),
     date_part('epoch', current_setting('idle_session_timeout', true)::interval) * 1000`;
 }
 
@@ -66,23 +76,21 @@ export function probeSql(extensionSettings: readonly string[]): string {
 export function contextOf(
   row: readonly string[],
   announcedPid: number | null,
-  { definitions, extensionSettings }: AttachedState,
+  state: AttachedState,
 ): Context {
   const [json, checked, pid, idleTimeoutMs] = row as [string, string, string, string | null];
   const { is_altered, refusal, ...identity } = JSON.parse(json) as ContextReply;
   const isPooled = pid !== String(announcedPid);
   return {
     ...identity,
-    id: digestOf(definitions.version + JSON.stringify(identity)),
+    id: digestOf(state.definitions.version + JSON.stringify(identity)),
     refusal:
       refusal ??
       (isPooled && is_altered
         ? "the connection has changed its role or settings behind a pooler"
         : undefined),
     isPooled,
-    check: isPooled
-      ? { sql: contextSql(extensionSettings), expected: json }
-      : { sql: directCheckSql, expected: checked },
+    check: isPooled ? { sql: contextSql(state), expected: json } : { sql: directCheckSql, expected: checked },
     keepAliveMs: Math.min(
       keepAliveMsMax[isPooled ? "pooled" : "direct"],
       Number(idleTimeoutMs) / 2 || Infinity,

@@ -72,7 +72,7 @@ export class SessionContext {
 
   async #probe(state: AttachedState): Promise<Context | undefined> {
     const startMs = this.#runtime.monotonicMs();
-    const row = await this.#select(probeSql(state.extensionSettings));
+    const row = await this.#select(probeSql(state));
     this.#budget.spend("probe", this.#runtime.monotonicMs() - startMs);
     const context = row && contextOf(row, this.#client.processID, state);
     const mayRenew = context?.isPooled === false && context.refusal === undefined;
