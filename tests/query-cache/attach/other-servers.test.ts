@@ -170,12 +170,87 @@ describe("with PostGIS", () => {
     expect((await feature()).properties.at).toBe("1970-01-01T09:00:00+09:00");
   });
 
-  test("a change of spatial_ref_sys shows after the results are cleared", async () => {
+  const rename = "UPDATE spatial_ref_sys SET auth_name = 'OWN' WHERE srid = 4326";
+  const crs = "SELECT ST_AsGeoJSON(geom, 9, 2)::json #>> '{crs,properties,name}' AS name FROM places";
+
+  test.each(["ST_AsGeoJSON(geom, 9, 2)", "ST_AsGML(geom)", "ST_AsGML(geog)", "geom::jsonb", "to_json(p)"])(
+    "%s follows another writer's change of spatial_ref_sys",
+    async (expression) => {
+      const { shop, app } = await withPlaces();
+      const text = `SELECT (${expression})::text AS text FROM places p`;
+      expect((await app.cached(text))[0].text).toContain("EPSG:4326");
+      await shop.admin(rename);
+      await app.queries.sync();
+      expect((await app.cached(text))[0].text).toContain("OWN:4326");
+    },
+  );
+
+  test.each([
+    ["short", rename],
+    ["long", `${rename} AND srtext <> '${"x".repeat(3_000)}'`],
+  ])("a %s write to spatial_ref_sys shows at once in every process", async (_, write) => {
     const { shop, app } = await withPlaces();
-    const crs = "SELECT ST_AsGeoJSON(geom, 9, 2)::json #>> '{crs,properties,name}' AS name FROM places";
-    expect(await app.cached(crs)).toEqual([{ name: "EPSG:4326" }]);
-    await shop.admin("UPDATE spatial_ref_sys SET auth_name = 'OWN' WHERE srid = 4326");
-    await shop.cache.namespace("queries").clear();
-    expect(await app.rows(crs)).toEqual([{ name: "OWN:4326" }]);
+    await shop.admin("GRANT UPDATE ON spatial_ref_sys TO app");
+    const other = await attach(shop, { tables: ["places"] });
+    for (const name of ["A", "B", "C"]) {
+      for (const each of [app, other]) await each.cached(crs);
+      await app.rows(write.replace("OWN", name));
+      for (const each of [other, app]) expect(await each.rows(crs)).toEqual([{ name: `${name}:4326` }]);
+    }
+  });
+
+  test.each([
+    "ST_AsText(ST_Transform(ST_SetSRID(geom, 990000), 990001))",
+    "ST_Distance(ST_SetSRID(geom, 990000)::geography, ST_Point(0, 0, 990000)::geography)",
+    "ST_SetSRID(geom, 990000)::geography <-> ST_Point(0, 0, 990000)::geography",
+  ])("a connection that remembers a changed projection doesn't share %s", async (expression) => {
+    const { shop, app } = await withPlaces();
+    await shop.admin(`INSERT INTO spatial_ref_sys (srid, proj4text)
+      VALUES (990000, '+proj=longlat +R=6000000'), (990001, '+proj=merc +R=6000000')`);
+    await app.queries.sync();
+    const text = `SELECT ${expression} AS value FROM places`;
+    const old = await app.connect();
+    const before = await app.cached(text, old);
+    await shop.admin(
+      "UPDATE spatial_ref_sys SET proj4text = replace(proj4text, '6', '3') WHERE srid >= 990000",
+    );
+    const early = await app.connect();
+    await app.queries.sync();
+    const after = await shop.admin(text);
+    expect(after).not.toEqual(before);
+    expect(await app.cached(text, old)).toEqual(before);
+    expect(await app.cached(text, early)).toEqual(after);
+    expect(await app.cached(text, await app.connect())).toEqual(after);
+    const late = await app.connect();
+    await app.cached("SELECT id FROM places", late);
+    expect(await app.isHit(text, late)).toBe(true);
+  });
+
+  test("if ringcache may not read spatial_ref_sys, only statements without PostGIS are cached", async () => {
+    const { shop, app } = await withPlaces();
+    await shop.admin("REVOKE SELECT ON spatial_ref_sys FROM PUBLIC");
+    await app.queries.sync();
+    await app.expectRefused("SELECT to_json(id) FROM places", "column of the type geometry");
+    const products = await attach(shop);
+    await products.cached(bySeven);
+    await products.expectRefused("SELECT ST_AsGML(ST_Point(id, id)) FROM products", "function st_");
+  });
+
+  test("immutable functions that read other tables aren't cached", async () => {
+    const { shop, app } = await withPlaces();
+    await shop.admin(`CREATE EXTENSION address_standardizer; CREATE EXTENSION address_standardizer_data_us;
+      CREATE EXTENSION postgis_tiger_geocoder CASCADE; CREATE EXTENSION postgis_raster;
+      GRANT USAGE ON SCHEMA tiger TO app; GRANT SELECT ON ALL TABLES IN SCHEMA tiger, public TO app`);
+    await app.rows("SET search_path = public, tiger");
+    await app.queries.sync();
+    const raster = "ST_AddBand(ST_MakeEmptyRaster(1, 1, 0, 0, 1), '8BUI'::text)";
+    for (const [name, list] of Object.entries({
+      standardize_address: "'us_lex', 'us_gaz', 'us_rules', id || ' Main St', 'Boston MA'",
+      normalize_address: "id || ' Main St, Boston MA'",
+      is_pretype: "'Hwy'",
+      st_mapalgebra: `${raster}, 1, NULL, '(SELECT max(price) FROM products)'`,
+    }))
+      await app.expectRefused(`SELECT ${name}(${list})::text FROM places`, `function ${name}`);
+    await app.cached("SELECT parse_address(id || ' Main St')::text, ST_X(geom) FROM places");
   });
 });
