@@ -1,12 +1,22 @@
-/** Keeps an `AsyncLocalStorage` of the application, such as a request's tenant, from reaching code that serves many requests. */
+/**
+ * Keeps an `AsyncLocalStorage` of the application, such as a request's tenant or trace, from reaching code that serves many requests.
+ * A timer, socket, port or pending promise would also keep that context in memory.
+ */
 import { AsyncResource } from "node:async_hooks";
 
 const type = "ringcache.neutral";
+const name = Symbol.for(type);
 /** Only its context is needed. Jest would report a resource that is never destroyed as an open handle. */
 const atStart = new AsyncResource(type).emitDestroy();
+// Copies of this module share the first one's, because the flag loads most of the package within a request.
+// It is behind a function, because Jest empties global objects when a test file ends.
+const holder = globalThis as { [name]?: () => AsyncResource };
+holder[name] ??= () => atStart;
 
-/** Runs `work` in the async context in which this module was loaded. */
+/** The async context in which this package was first loaded. Use {@link inNeutralContext} for code that may call the application. */
+export const neutralContext: AsyncResource = holder[name]();
+
 export function inNeutralContext<T>(work: () => T): T {
   // With `--no-async-context-frame`, `enterWith` changes the current resource, so each call needs its own.
-  return atStart.runInAsyncScope(() => new AsyncResource(type)).runInAsyncScope(work);
+  return neutralContext.runInAsyncScope(() => new AsyncResource(type)).runInAsyncScope(work);
 }

@@ -1,3 +1,5 @@
+import { inNeutralContext } from "./neutral-context.ts";
+
 /** Runs work one call at a time. Callers share a run only until it starts, so each gets one that starts after its call. */
 export class NextRun<T> {
   /** The run that was requested last. */
@@ -13,7 +15,7 @@ export class NextRun<T> {
     if (this.#isQueued) return this.latest!;
     const run = (): Promise<T> => {
       this.#isQueued = false;
-      return this.#work();
+      return inNeutralContext(this.#work);
     };
     this.#isQueued = true;
     this.latest = (this.latest ?? Promise.resolve()).then(run, run);

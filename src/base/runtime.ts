@@ -7,6 +7,7 @@ import { randomBytes } from "node:crypto";
 // Imported because the global `performance` is looked up again on every access.
 import { PerformanceObserver, performance } from "node:perf_hooks";
 import * as timers from "node:timers";
+import { neutralContext } from "./neutral-context.ts";
 
 // Not the globals: fake timers in an application's tests replace those, which would stall the node.
 const { clearTimeout, setImmediate, setInterval, setTimeout } = timers;
@@ -32,7 +33,7 @@ export interface Runtime {
   wallMs(): number;
   /** The wall time at which the monotonic clock was 0. It aligns periodic work across threads and processes. Absent in a simulation. */
   readonly originMs?: number;
-  /** Runs `fn` once after `delayMs` (at least 0). A pending timer doesn't keep the process alive. */
+  /** Runs `fn` once after `delayMs` (at least 0), outside the caller's async context. A pending timer doesn't keep the process alive. */
   after(delayMs: number, fn: () => void): Timer;
   /** Runs `fn` at the end of this tick, after pending I/O has been read. */
   soon(fn: () => void): void;
@@ -90,11 +91,12 @@ class SystemTimer implements Timer {
     // setTimeout fires at once for anything past 2^31-1 ms; a timer that long may as well fire then and be re-armed.
     const waitMs = Math.min(Math.max(delayMs, 1), 2 ** 31 - 1);
     const dueAtMs = performance.now() + waitMs;
-    this.#handle = setTimeout(() => {
+    const fire = (): void => {
       const nowMs = performance.now();
       loopDelay.record(nowMs - dueAtMs, nowMs);
       fn();
-    }, waitMs);
+    };
+    this.#handle = neutralContext.runInAsyncScope(setTimeout, undefined, fire, waitMs);
     this.#handle.unref();
   }
 
@@ -137,7 +139,7 @@ let holdingTimer: NodeJS.Timeout | undefined;
 
 /** Keeps this process alive, which pending timers don't, until the returned function is called. Call that exactly once. */
 export function keepAlive(): () => void {
-  holdingTimer ??= setInterval(() => {}, 2 ** 31 - 1);
+  holdingTimer ??= neutralContext.runInAsyncScope(() => setInterval(() => {}, 2 ** 31 - 1));
   if (holders++ === 0) holdingTimer.ref();
   return releaseProcess;
 }

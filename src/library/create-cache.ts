@@ -1,4 +1,5 @@
 /** Opens a cache whose node runs on the application's thread. */
+import { inNeutralContext } from "../base/neutral-context.ts";
 import { keptAlive, systemRuntime } from "../base/runtime.ts";
 import { requireChoice } from "../config/options.ts";
 import { memberOptionsOf } from "../ring/member-options.ts";
@@ -33,7 +34,10 @@ const joinModes = ["wait", "background"] as const;
  * DATA_DIR_FOREIGN, DATA_DIR_LOCKED, DATA_DIR_TOO_NEW, DATA_DIR_OUT_OF_SYNC, DATA_CORRUPT and ATTIC_FULL.
  */
 export function createCache<V = unknown>(options: CreateCacheOptions<V> = {}): Promise<Cache<V>> {
-  return keptAlive(systemRuntime, openCache(options));
+  return keptAlive(
+    systemRuntime,
+    inNeutralContext(() => openCache(options)),
+  );
 }
 
 async function openCache<V>(given: CreateCacheOptions<V>): Promise<Cache<V>> {

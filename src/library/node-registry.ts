@@ -4,6 +4,7 @@
  */
 
 import { RingcacheError } from "../base/errors.ts";
+import { inNeutralContext } from "../base/neutral-context.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { Embedded, storeOf } from "../ring/member-options.ts";
 import type { Cache } from "./cache.ts";
@@ -87,12 +88,12 @@ function openRegistered<V>(
     // A node without `hasStarted` is from a release before 0.9.0, which can't share a cluster with this one.
     .filter(({ node }) => "hasStarted" in node && !node.isClosing)
     .find((other) => other.key.every((part, i) => part === key[i]) && mayReuse(other.node));
-  const node = found?.node ?? new SharedNode(options, key, provisional);
+  const node = found?.node ?? inNeutralContext(() => new SharedNode(options, key, provisional));
   const cache = open(node);
   if (found === undefined) {
     const registered = { key, node };
     registry.add(registered);
-    void node.closed.then(() => registry.delete(registered));
+    inNeutralContext(() => void node.closed.then(() => registry.delete(registered)));
   }
   return { cache, node };
 }

@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import { isMainThread } from "node:worker_threads";
 import { RingcacheError } from "../base/errors.ts";
 import { machineName } from "../base/machine.ts";
+import { inNeutralContext } from "../base/neutral-context.ts";
 import { type Runtime, systemRuntime } from "../base/runtime.ts";
 import type { CredentialSource } from "../coordination/postgres/credentials.ts";
 import { unreferencedTcpTransport } from "../peers/tcp.ts";
@@ -139,7 +140,7 @@ export class SharedNode {
 
   /** Starts the node when an HTTP server of the process listens. */
   startWithServer(): void {
-    if (!this.#awaitsServer) void this.closed.then(onFirstServer(() => this.start()));
+    if (!this.#awaitsServer) inNeutralContext(() => void this.closed.then(onFirstServer(() => this.start())));
     this.#awaitsServer = true;
   }
 
@@ -170,7 +171,7 @@ export class SharedNode {
   #settle(): void {
     if (!this.#isProvisional) return;
     this.#isProvisional = false;
-    this.#takeRole?.();
+    if (this.#takeRole !== undefined) inNeutralContext(this.#takeRole);
   }
 
   #differing(names: string[], options: SharedNodeOptions): string[] {

@@ -1,6 +1,8 @@
 /** An outbound connection. It connects, authenticates, and then carries requests and replies in both directions. */
+
 import type { KeyObject } from "node:crypto";
 import { messageOf, RingcacheError } from "../base/errors.ts";
+import { inNeutralContext } from "../base/neutral-context.ts";
 import type { Timer } from "../base/runtime.ts";
 import { formatAddress } from "../net/addresses.ts";
 import { unexpectedFrame } from "./carrier.ts";
@@ -92,7 +94,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
       platform: clusterName,
       secrets,
     };
-    this.#stream = context.transport.connect(peer.host, peer.port, this, wanted);
+    this.#stream = inNeutralContext(() => context.transport.connect(peer.host, peer.port, this, wanted));
     this.#intake = new LinkIntake(runtime, this.#stream, this.#decoder, (thrown) =>
       this.invalid("FRAME_INVALID", messageOf(thrown)),
     );

@@ -2,6 +2,7 @@
 
 import { backoff } from "../base/backoff.ts";
 import { messageOf, RingcacheError } from "../base/errors.ts";
+import { inNeutralContext } from "../base/neutral-context.ts";
 import { type Runtime, raceTimeout, type Timer } from "../base/runtime.ts";
 import type { PostgresClient, Row } from "../coordination/postgres/client.ts";
 import { isLoginRefused, ReadOnlyError, sqlStateOf } from "../coordination/postgres/errors.ts";
@@ -83,7 +84,7 @@ export class Database {
   }
 
   #enqueue<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#queue.then(work);
+    const result = this.#queue.then(() => inNeutralContext(work));
     this.#queue = result.catch(() => {});
     return result;
   }

@@ -2,7 +2,9 @@
  * Schedules catch-ups. A read may use the cache only within `maxLag` of the last check of the catalog, and only if the log has
  * been read since the process last learned of a commit.
  */
+
 import { RingcacheError } from "../base/errors.ts";
+import { inNeutralContext } from "../base/neutral-context.ts";
 import { NextRun } from "../base/next-run.ts";
 import { type Runtime, raceTimeout, settledWithin, sleep } from "../base/runtime.ts";
 import { ResumeGuard } from "../node/leases/resume-guard.ts";
@@ -222,7 +224,7 @@ export class Freshness<State> {
   }
 
   #start(isSync: boolean): Promise<void> {
-    const done = this.#run(isSync);
+    const done = inNeutralContext(() => this.#run(isSync));
     // Reads get the error from `this.failure`.
     done.catch(() => {});
     this.#running = { done };

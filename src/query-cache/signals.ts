@@ -1,5 +1,6 @@
 /** The keys in the cluster through which a process tells all others to catch up before their next hit. */
 
+import { inNeutralContext } from "../base/neutral-context.ts";
 import { NextRun } from "../base/next-run.ts";
 import type { QueryBackend } from "../library/query-backend.ts";
 import type { SignalKey } from "../library/requests/signal-key.ts";
@@ -43,8 +44,11 @@ export class Signals {
   }
 
   /** A key that is missing gets a new value, so it counts as changed. */
-  async read(signal: Signal): Promise<string> {
-    return (await (await this.#keyOf(signal)).read()) ?? (await this.send(signal));
+  read(signal: Signal): Promise<string> {
+    // A statement may be handled in the context of the request that opened its connection.
+    return inNeutralContext(
+      async () => (await (await this.#keyOf(signal)).read()) ?? (await this.send(signal)),
+    );
   }
 
   /** Resolves with the new value once no process can read an earlier one. */

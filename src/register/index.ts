@@ -2,8 +2,10 @@
  * `ringcache/postgres/register`: caches an application's queries without any code. Every process of a machine may preload it,
  * so it loads the rest of the package only when that is needed.
  */
+
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { QueryCache } from "../adapters/postgres.ts";
+import { inNeutralContext } from "../base/neutral-context.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { onFirstServer } from "../library/lifecycle/first-server.ts";
 import type { SharedCache } from "../library/shared-cache.ts";
@@ -31,7 +33,7 @@ function register(): Registration {
   let isServer = false;
   const load = (): Setup => {
     if (setup !== undefined) return setup;
-    setup = require("./setup.cjs").openSetup(copies, seen);
+    setup = inNeutralContext(() => require("./setup.cjs").openSetup(copies, seen));
     if (isServer) setup.serve();
     return setup;
   };

@@ -4,6 +4,7 @@
  */
 
 import { RingcacheError } from "../base/errors.ts";
+import { inNeutralContext } from "../base/neutral-context.ts";
 import { keptAlive, systemRuntime } from "../base/runtime.ts";
 import { described, isPlainObject, requireFunction } from "../config/options.ts";
 import type { Handlers, RingWithHandlers } from "./handler-types.ts";
@@ -57,7 +58,10 @@ export function joinRing<H extends Handlers>(
 ): Promise<RingWithHandlers<H>>;
 export function joinRing(options?: JoinRingOptions): Promise<Ring>;
 export function joinRing(options: JoinRingOptions = {}): Promise<Ring> {
-  return keptAlive(systemRuntime, openRing(options));
+  return keptAlive(
+    systemRuntime,
+    inNeutralContext(() => openRing(options)),
+  );
 }
 
 /**

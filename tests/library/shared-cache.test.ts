@@ -1,8 +1,9 @@
 /** `sharedCache` in real processes: blocked event loops, dying threads, and every way in which a process ends. */
-import { execFileSync } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { StatusReport } from "../../src/index.ts";
 import { LibraryProcess } from "../support/processes/library-process.ts";
@@ -516,3 +517,13 @@ describe("a script", () => {
     expect(stderr).toBe("");
   });
 });
+
+test.each(["sharedCache", "createCache", "background"])(
+  "%s retains no request's async context, and runs callbacks in their caller's",
+  async (entryPoint) => {
+    const { url } = await storeOf(folder);
+    const args = ["--expose-gc", join(import.meta.dirname, "request-context.mjs"), entryPoint, url];
+    const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 50_000 });
+    expect(JSON.parse(stdout)).toEqual({ retained: [], misplaced: [] });
+  },
+);

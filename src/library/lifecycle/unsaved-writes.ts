@@ -5,6 +5,7 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import { InFlight } from "../../base/in-flight.ts";
+import { inNeutralContext } from "../../base/neutral-context.ts";
 import { keptAlive, settledWithin, sleep } from "../../base/runtime.ts";
 import { watchFatalSignals } from "../../process/fatal-signals.ts";
 import { failProcess, warnAtExit } from "../../process/process-exit.ts";
@@ -51,7 +52,7 @@ export class UnsavedWrites {
   }
 
   add(name: string, saver: Flushable): void {
-    if (this.savers.size === 0) void this.#keepSearching();
+    if (this.savers.size === 0) void inNeutralContext(() => this.#keepSearching());
     this.savers.set(name, saver);
   }
 

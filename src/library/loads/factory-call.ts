@@ -1,4 +1,5 @@
 /** One call of a `getOrSet` factory: its timeout and its context argument. */
+import { AsyncResource } from "node:async_hooks";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { type Duration, requireDuration } from "../../config/durations.ts";
@@ -33,6 +34,8 @@ export class FactoryCall<V> implements FactoryContext<V> {
   readonly stale?: { readonly value: V; readonly ageMs: number };
   /** Created on demand: few factories use the signal, and creating it costs as much as the rest of the call. */
   #abort: AbortController | undefined;
+  /** The signal's listeners run in the factory's async context, which a timer doesn't have. */
+  #signalContext: AsyncResource | undefined;
   #timeoutError: RingcacheError | undefined;
   readonly #tags = new Set<string>();
   readonly #staleTags: readonly Buffer[];
@@ -53,6 +56,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
 
   get signal(): AbortSignal {
     this.#abort ??= new AbortController();
+    this.#signalContext ??= new AsyncResource("ringcache.signal");
     if (this.#timeoutError !== undefined) this.#abort.abort(this.#timeoutError);
     return this.#abort.signal;
   }
@@ -107,7 +111,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
       const timer = runtime.after(timeoutMs, () => {
         const message = `the factory for "${this.key}" took longer than ${timeoutMs} ms`;
         this.#timeoutError = new RingcacheError("FACTORY_TIMEOUT", message);
-        this.#abort?.abort(this.#timeoutError);
+        this.#signalContext?.runInAsyncScope(() => this.#abort!.abort(this.#timeoutError));
         reject(this.#timeoutError);
       });
       const failed = (cause: unknown): void => {

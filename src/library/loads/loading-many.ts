@@ -1,4 +1,5 @@
 /** `getOrSetMany`: reads the cached values, and loads the missing ones with one factory call per batch. */
+import { AsyncResource } from "node:async_hooks";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../../config/options.ts";
@@ -49,6 +50,8 @@ class LoadBatcher<V> {
   readonly #undecided: Set<string>;
   #wanted: PendingKey<V>[] = [];
   #timer: Timer | undefined;
+  /** The caller's, which a timer doesn't have. */
+  readonly #context = new AsyncResource("ringcache.getOrSetMany");
 
   constructor(factory: ManyFactory<V>, runtime: Runtime, keys: readonly string[]) {
     this.#factory = factory;
@@ -87,14 +90,16 @@ class LoadBatcher<V> {
     const enclosing = [...new Set(wanted.flatMap((one) => one.enclosing))];
     const loadBatch = async (): Promise<ReadonlyMap<string, V | undefined>> =>
       factoryValuesOf(await this.#factory({ keys: [...contexts.keys()], signal, of }), contexts);
-    runWithinFactories(enclosing, loadBatch).then(
-      (values) => {
-        for (const { context, resolve } of wanted) resolve(values.get(context.key));
-      },
-      (error) => {
-        for (const { reject } of wanted) reject(error);
-      },
-    );
+    this.#context
+      .runInAsyncScope(() => runWithinFactories(enclosing, loadBatch))
+      .then(
+        (values) => {
+          for (const { context, resolve } of wanted) resolve(values.get(context.key));
+        },
+        (error) => {
+          for (const { reject } of wanted) reject(error);
+        },
+      );
   }
 }
 

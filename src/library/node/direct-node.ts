@@ -1,5 +1,6 @@
 /** The handle to a node on this thread. */
 
+import { AsyncResource } from "node:async_hooks";
 import { RingcacheError } from "../../base/errors.ts";
 import { type Reword, rewordFor } from "../../base/option-names.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -143,9 +144,11 @@ export class DirectNode implements NodeHandle {
   onceJoined(deadlineMs: number | undefined, done: Done, proceed: (leftMs: number) => void): void {
     const waitMs = deadlineMs ?? this.requestDeadlineMs;
     const untilMs = this.runtime.monotonicMs() + waitMs;
+    // The operation's span needs its caller's context.
+    const context = new AsyncResource("ringcache.join");
     this.joining!.wait(waitMs, (error) => {
       if (error !== undefined) done(error, null, "");
-      else proceed(Math.max(untilMs - this.runtime.monotonicMs(), 1));
+      else context.runInAsyncScope(proceed, undefined, Math.max(untilMs - this.runtime.monotonicMs(), 1));
     });
   }
 

@@ -1,5 +1,7 @@
 /** Holds calls until the node has joined, and tells callers the status of the join. */
+
 import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { inNeutralContext } from "../../base/neutral-context.ts";
 import { denialOf } from "../../base/permissions.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 
@@ -70,7 +72,7 @@ export class Joining {
   start(): void {
     const begin = this.#begin;
     this.#begin = undefined;
-    if (this.status.refusal === undefined) begin?.();
+    if (this.status.refusal === undefined && begin !== undefined) inNeutralContext(begin);
   }
 
   /** Waiters are called in FIFO order, which preserves the order of operations. */

@@ -1,5 +1,7 @@
 /** The state shared by a cache and all its namespaces: the node, the circuit breaker and the unsent requests. */
+
 import { RingcacheError } from "../../base/errors.ts";
+import { inNeutralContext } from "../../base/neutral-context.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 import { hasLevel10 } from "../../config/release.ts";
 import { Removal } from "../../node/routing/removal.ts";
@@ -162,7 +164,8 @@ export class Host {
         if (!this.isClosing) throw error;
       });
     }
-    if (handle.joining === undefined) await Promise.race([handle.whenReady(), this.closed]);
+    if (handle.joining === undefined)
+      await inNeutralContext(() => Promise.race([handle.whenReady(), this.closed]));
   }
 
   /** Whether the process may report ready although its join is stuck. Its supervisor then stops the old processes. */
@@ -178,7 +181,7 @@ export class Host {
 
   /** Hands over the node's partitions on SIGTERM and SIGINT, until the cache closes. */
   closeOnSignals(): void {
-    if (this.#closing === undefined) this.#signals ??= new ShutdownSignals(this);
+    if (this.#closing === undefined) this.#signals ??= inNeutralContext(() => new ShutdownSignals(this));
   }
 
   /**

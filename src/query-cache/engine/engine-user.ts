@@ -1,4 +1,5 @@
 /** One query cache's use of an engine: the internal interface behind `QueryCache`, which `register/` also calls. */
+import { inNeutralContext } from "../../base/neutral-context.ts";
 import { described } from "../../config/options.ts";
 import { thisRelease } from "../../config/release.ts";
 import { backedCacheMethod } from "../../library/backed/backed-cache.ts";
@@ -25,7 +26,7 @@ export class EngineUser {
 
   constructor(backend: QueryBackend<Cache>, settings: Settings) {
     this.backend = backend;
-    this.engine = QueryEngine.open(backend, settings, this.#id);
+    this.engine = inNeutralContext(() => QueryEngine.open(backend, settings, this.#id));
   }
 
   /** Throws CLOSED. */
@@ -36,12 +37,12 @@ export class EngineUser {
 
   /** Resolves after the first catch-up, or once that has taken too long. */
   async attach(pg: unknown): Promise<void> {
-    await this.openEngine().attach(pg, this.#id, false);
+    await inNeutralContext(() => this.openEngine().attach(pg, this.#id, false));
   }
 
   /** Attaches a driver whose client is waiting, and resolves as soon as its hooks are installed. */
   async hook(pg: unknown): Promise<void> {
-    await this.openEngine().attach(pg, this.#id, true);
+    await inNeutralContext(() => this.openEngine().attach(pg, this.#id, true));
   }
 
   close(): Promise<void> {

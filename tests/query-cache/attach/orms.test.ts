@@ -117,3 +117,15 @@ test.each([
     expect(parents).toEqual(calls);
   },
 );
+
+test.each([
+  ["attach", attach],
+  ["the flag", "--import=ringcache/postgres/register"],
+])(
+  "with %s, background work neither joins the first request's trace nor retains its context",
+  async (_, flag) => {
+    const { run } = await project();
+    const flags = ["--expose-gc", instrument, flag];
+    expect(JSON.parse(await run(...flags, "first-request.mjs"))).toEqual({ late: [], isRetained: false });
+  },
+);
