@@ -29,7 +29,7 @@ export interface PgConnection extends EventEmitter {
     values?: readonly Parameter[];
     valueMapper?: PrepareValue | undefined;
   }): void;
-  describe(portal: { type: "P"; name: string }): void;
+  describe(portal: { type: "P" }): void;
   execute(portal: { portal?: string }): void;
   sync(): void;
 }

@@ -22,9 +22,10 @@ export interface CheckedStatement {
 /** The values of a check, and how long the database has taken for its statement. Or why nothing may be concluded from that statement. */
 export type Checked = { readonly row: readonly string[]; readonly durationMs: number } | Refusal;
 
+/** The check's portal, which must not replace the statement's unnamed one. */
 const portal = "ringcache";
 /** A proxy such as Pgpool-II can send a statement and its check to different servers. Only the statement's has its portal. */
-const durationOnPrimarySql = `CASE WHEN NOT pg_catalog.pg_is_in_recovery() AND EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE name = '${portal}')
+const durationOnPrimarySql = `CASE WHEN NOT pg_catalog.pg_is_in_recovery() AND EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE name = '')
   THEN pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - pg_catalog.now()) END`;
 const onStandby = { message: "it was sent to a standby, directly or by a load balancer" };
 
@@ -119,12 +120,12 @@ export class MessageInterceptor {
     if (name !== undefined) connection.parse({ name, text });
     // The statement is unnamed, because a prepared statement keeps the time zone in which its literals were parsed.
     connection.parse({ text });
-    connection.bind({ portal, values });
-    connection.describe({ type: "P", name: portal });
-    connection.execute({ portal });
-    connection.parse({ text: `SELECT ${columns}, ${durationOnPrimarySql}` });
-    connection.bind({});
+    connection.bind({ values });
+    connection.describe({ type: "P" });
     connection.execute({});
+    connection.parse({ text: `SELECT ${columns}, ${durationOnPrimarySql}` });
+    connection.bind({ portal });
+    connection.execute({ portal });
     connection.sync();
     connection.stream.uncork?.();
     const end = (checked: Checked): void => {

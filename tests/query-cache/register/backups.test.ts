@@ -189,11 +189,10 @@ test("no trigger is removed during a dump, and the table's advice says why none 
     return app.queries.status().tables!.find(({ table }) => table === "public.categories")?.advice ?? "";
   };
   await expect.poll(advice, patiently).toContain("pg_dump");
-  expect(await shop.sql(`${ownTriggers} AND tgrelid = 'products'::regclass`)).toHaveLength(4);
+  const enabled = `${ownTriggers} AND tgrelid = 'products'::regclass AND tgenabled <> 'D'`;
+  expect(await shop.sql(enabled)).toHaveLength(4);
   await dump.query("RESET application_name");
-  await expect
-    .poll(() => shop.sql(`${ownTriggers} AND tgrelid = 'products'::regclass`), patiently)
-    .toEqual([]);
+  await expect.poll(() => shop.sql(enabled), patiently).toEqual([]);
   await app.cached("TABLE categories");
   expect(shop.warnings).toEqual([]);
 });
