@@ -11,9 +11,10 @@ test("servers stop paying for an append-only table that was counted twice, and t
   await shop.sql("CREATE TABLE events (id serial PRIMARY KEY)");
   const project = projectOf(shop);
   const appending = `setInterval(() => pool.query("INSERT INTO events DEFAULT VALUES"), 20);`;
-  const counting = `for (let i = 0; i < 10; i++) await pool.query("SELECT count(*) FROM events");`;
+  const counting = `while ((await pool.query("SELECT FROM pg_trigger WHERE tgrelid = 'events'::regclass")).rowCount === 0)
+    await pool.query("SELECT count(*) FROM events").then(() => new Promise((resolve) => setTimeout(resolve, 100)));`;
   const servers = [await project.serve(withPool + listen)];
-  servers.push(await project.serve(`${withPool} ${listen} setTimeout(async () => { ${counting} }, 2_000);`));
+  servers.push(await project.serve(`${withPool} ${listen} void (async () => { ${counting} })();`));
   await expect.poll(() => watched(shop), { timeout: 30_000 }).toEqual(["events", "products"]);
   servers.push(await project.serve(withPool + listen + appending));
 
