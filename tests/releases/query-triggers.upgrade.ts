@@ -104,7 +104,7 @@ test("a partitioned table is bypassed while it has triggers of 0.6.0, and MERGE 
 
 test("a migration upgrades the triggers if it can lock them, and keeps its lock_timeout", async () => {
   const { queries, other, survivors, sql } = await installedBy("cfa4e1a4");
-  await other.query("BEGIN; TABLE categories");
+  await other.query("BEGIN; LOCK categories IN ROW EXCLUSIVE MODE");
   for (const expected of [byRow, byColumn]) {
     await sql(`BEGIN; SET LOCAL lock_timeout = '7s'; ${queries.installSql()}`);
     expect(await sql("SHOW lock_timeout")).toEqual([{ lock_timeout: "7s" }]);
@@ -121,7 +121,7 @@ test("a migration upgrades the triggers if it can lock them, and keeps its lock_
 
 test("install() skips a busy table, and upgrades the others", async () => {
   const { queries, other, survivors, warnings } = await installedBy("cfa4e1a4");
-  await other.query("BEGIN; TABLE categories");
+  await other.query("BEGIN; LOCK categories IN ROW EXCLUSIVE MODE");
   await queries.install();
   await other.query("COMMIT");
   expect(warnings.join()).toMatch(/couldn't upgrade the triggers: .*lock on categories/);

@@ -27,6 +27,12 @@ export interface Context extends Pick<ContextReply, "origin" | "database" | "sch
   readonly keepAliveMs: number;
 }
 
+/**
+ * Pgpool-II takes a volatile function such as `pg_is_in_recovery` for a write, and may then stop balancing the session. PostgreSQL 13
+ * lacks this setting, so its standby counts as another server.
+ */
+export const isStandbySql = "coalesce(pg_catalog.current_setting('in_hot_standby', true) = 'on', false)";
+
 /** Settings without an influence on results, which would only keep sessions from sharing them. */
 const ignoredSettings = "^(application_name$|client_min_messages$|transaction_|log_)|_timeout$";
 /** The settings that PgBouncer restores for a client on every backend that it assigns. */
@@ -53,7 +59,7 @@ const contextSql = ({
     'schemas', ARRAY(SELECT s FROM pg_catalog.unnest(current_schemas(true)) s WHERE s !~ '^pg_temp_'),
     'settings', pg_catalog.json_object_agg(name, setting ORDER BY name) FILTER (WHERE setting IS DISTINCT FROM boot_val),
     'is_altered', current_user <> session_user OR bool_or(setting <> reset_val AND source = 'session' AND name NOT IN (${trackedSettings})),
-    'refusal', CASE WHEN pg_is_in_recovery() THEN 'the connection leads to a standby'
+    'refusal', CASE WHEN ${isStandbySql} THEN 'the connection leads to a standby'
       WHEN current_setting('client_encoding') <> 'UTF8' THEN 'client_encoding is not UTF8'
       WHEN current_setting('standard_conforming_strings') <> 'on' THEN 'standard_conforming_strings is off'
       WHEN EXISTS (SELECT FROM pg_catalog.pg_depend WHERE refclassid = 'pg_catalog.pg_namespace'::regclass AND refobjid = pg_my_temp_schema())

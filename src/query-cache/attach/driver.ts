@@ -22,7 +22,7 @@ export interface PgConnection extends EventEmitter {
   readonly parsedStatements: Readonly<Record<string, string | undefined>>;
   query(text: string): void;
   parse(statement: { name?: string; text: string }): void;
-  close(statement: { type: "S"; name: string }): void;
+  close(target: { type: "S" | "P"; name: string }): void;
   bind(portal: {
     portal?: string;
     statement?: string;

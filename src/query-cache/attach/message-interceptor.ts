@@ -1,6 +1,7 @@
 /** Intercepts the server's messages to a `pg` client, to delay them, hide internal queries and replay cached results. */
 import type { Parameter } from "../analysis/operands.ts";
 import { failed, type Refusal, unreadable } from "../refusals.ts";
+import { isStandbySql } from "./context.ts";
 import type { PgConnection } from "./driver.ts";
 import { isSerialized } from "./parameters.ts";
 import type { FieldClass, Message, Recording } from "./recorded-result.ts";
@@ -25,8 +26,8 @@ export type Checked = { readonly row: readonly string[]; readonly durationMs: nu
 /** The check's portal, which must not replace the statement's unnamed one. */
 const portal = "ringcache";
 /** A proxy such as Pgpool-II can send a statement and its check to different servers. Only the statement's has its portal. */
-const durationOnPrimarySql = `CASE WHEN NOT pg_catalog.pg_is_in_recovery() AND EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE name = '')
-  THEN pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - pg_catalog.now()) END`;
+const durationOnPrimarySql = `CASE WHEN NOT ${isStandbySql} AND EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE name = '')
+  THEN pg_catalog.date_part('epoch', pg_catalog.statement_timestamp() - pg_catalog.now()) END`;
 const onStandby = { message: "it was sent to a standby, directly or by a load balancer" };
 
 /** Events that belong to the connection, not to the running statement, and so are never hidden from the client. */
@@ -126,6 +127,8 @@ export class MessageInterceptor {
     connection.parse({ text: `SELECT ${columns}, ${durationOnPrimarySql}` });
     connection.bind({ portal });
     connection.execute({ portal });
+    // Pgpool-II would otherwise route the next portal of this name like this one.
+    connection.close({ type: "P", name: portal });
     connection.sync();
     connection.stream.uncork?.();
     const end = (checked: Checked): void => {
