@@ -69,7 +69,7 @@ export async function startMembership<T>(
   }
 }
 
-interface MembershipSetup extends Pick<StoreOptions, "credentials"> {
+interface MembershipSetup extends Pick<StoreOptions, "credentials" | "sparesStandbys"> {
   /** Whether the node ends with a worker thread of the application. Default: whether this thread is a worker. */
   readonly isWorker?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -79,7 +79,7 @@ interface MembershipSetup extends Pick<StoreOptions, "credentials"> {
 export async function openMembership(
   options: MemberOptions,
   storage: Partial<StorageConfig> = {},
-  { signal, credentials, isWorker = !isMainThread }: MembershipSetup = {},
+  { signal, credentials, sparesStandbys, isWorker = !isMainThread }: MembershipSetup = {},
 ): Promise<Omit<OpenMembership, "reword">> {
   const asked = configOf(options, storage);
   const store = storeOf(options);
@@ -92,7 +92,7 @@ export async function openMembership(
     store instanceof Embedded
       ? new MemoryCoordination(store.store)
       : await openCoordination(
-          { address: store, credentials, nats: natsSettingsOf(options), runtime, log },
+          { address: store, credentials, sparesStandbys, nats: natsSettingsOf(options), runtime, log },
           startup,
         );
   let links: Links | undefined;

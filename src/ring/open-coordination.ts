@@ -19,6 +19,8 @@ export interface StoreOptions {
   /** Returns the store's latest URL, if its credentials can be rotated. */
   readonly currentUrl?: (() => string) | undefined;
   readonly credentials?: CredentialSource | undefined;
+  /** See `PostgresOptions`. */
+  readonly sparesStandbys?: boolean | undefined;
   readonly nats: Pick<NatsOptions, "files" | "domain" | "inboxPrefix" | "tlsFirst">;
   readonly runtime: Runtime;
   readonly log: Log;
@@ -29,13 +31,21 @@ export interface StoreOptions {
  * thrown are passed to `failed`.
  */
 export async function connectStore(
-  { address, currentUrl, credentials, nats, runtime, log }: StoreOptions,
+  { address, currentUrl, credentials, sparesStandbys, nats, runtime, log }: StoreOptions,
   failed: (error: RingcacheError) => void = () => {},
 ): Promise<Coordination> {
   if (address.kind === "folder") return new FolderCoordination({ path: address.path, runtime, log });
   if (address.kind === "postgres") {
     const { connectPostgres } = await import("../coordination/postgres/postgres.ts");
-    return await connectPostgres({ url: address.url, currentUrl, credentials, runtime, log, failed });
+    return await connectPostgres({
+      url: address.url,
+      currentUrl,
+      credentials,
+      sparesStandbys,
+      runtime,
+      log,
+      failed,
+    });
   }
   const { connectNats } = await import("../coordination/nats/nats.ts");
   return await connectNats({ ...nats, url: address.url, currentUrl, runtime, log, failed });

@@ -35,6 +35,8 @@ export interface PostgresOptions {
   /** The URL for each reconnect, which must name the same database. Default: `url`. */
   readonly currentUrl?: (() => string) | undefined;
   readonly credentials?: CredentialSource | undefined;
+  /** Makes the table unlogged if the server has a standby. A crash then empties it, so this is only for nodes without a disk. */
+  readonly sparesStandbys?: boolean | undefined;
   readonly runtime: Runtime;
   readonly log: Log;
   /** Timeout of one request, including the wait for a connection. Default: 2,000. */
@@ -74,7 +76,7 @@ export async function connectPostgres(options: PostgresOptions): Promise<Coordin
     failed,
   });
   const certificates = certificatesOf(() => currentTarget().tls, runtime, log);
-  const publications = new PublicationGuard(connection, log);
+  const publications = new PublicationGuard(connection, log, options.sparesStandbys === true);
   const coordination = new PostgresCoordination(connection, publications, presenceGraceMs, certificates);
   if (session.hasCreatedTable) await warnOfBackups(connection, log);
   try {

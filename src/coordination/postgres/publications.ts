@@ -2,6 +2,8 @@
  * Keeps the table out of logical replication. A subscriber stops at the first change of a table that it lacks, and any
  * consumer would receive the peer secret. `FOR ALL TABLES` spares only unlogged tables. A new table is created that way
  * where necessary; this converts one that an earlier release created, or that predates the server's configuration.
+ *
+ * It can do the same for a standby, where replaying the removal of old heartbeats would cancel long queries.
  */
 import { isTransientStoreError, messageOf } from "../../base/errors.ts";
 import type { Timer } from "../../base/runtime.ts";
@@ -15,15 +17,19 @@ const checkEveryMs = 30_000;
 /** A starting application may block the event loop for longer than one request may take. */
 const attemptsMax = 5;
 
+/** Some services hide this view. */
+const standbysSql = "SELECT FROM pg_stat_replication WHERE application_name <> 'pg_basebackup'";
+const maySeeStandbysSql = "SELECT WHERE has_table_privilege('pg_stat_replication', 'SELECT')";
+
 /** Returns a row if the table should be unlogged, but isn't. `removals` is for publications that name it. */
-const inspect = `
+const inspect = (hasStandby: boolean): string => `
   SELECT pg_has_role(relowner, 'USAGE') AS owned,
     (SELECT string_agg(pubname, ', ') FROM pg_publication_tables
       WHERE schemaname = nspname AND tablename = relname) AS publications,
     (SELECT string_agg(format('ALTER PUBLICATION %I DROP TABLE %I.%I; ', pubname, nspname, relname), '')
       FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE prrelid = c.oid) AS removals
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-  WHERE nspname = $1 AND relname = '${tableName}' AND relpersistence = 'p' AND (${mayBeDecoded})`;
+  WHERE nspname = $1 AND relname = '${tableName}' AND relpersistence = 'p' AND (${hasStandby} OR ${mayBeDecoded})`;
 
 /** Never queues for the lock: behind a `pg_dump`, that would block all heartbeats, and abort a parallel dump. */
 function convert(schema: string): string {
@@ -37,9 +43,11 @@ export class PublicationGuard {
   warning = "";
   readonly #connection: PostgresConnection;
   readonly #log: Log;
+  readonly #sparesStandbys: boolean;
   #timer: Timer | undefined;
 
-  constructor(connection: PostgresConnection, log: Log) {
+  constructor(connection: PostgresConnection, log: Log, sparesStandbys: boolean) {
+    this.#sparesStandbys = sparesStandbys;
     this.#connection = connection;
     this.#log = log;
   }
@@ -81,7 +89,10 @@ export class PublicationGuard {
 
   async #check(client: PostgresClient): Promise<void> {
     const { schema, location } = this.#connection.target;
-    const [before] = await client.query(inspect, [schema]);
+    const hasRows = async (sql: string): Promise<boolean> => (await client.query(sql)).length > 0;
+    const hasStandby =
+      this.#sparesStandbys && (await hasRows(maySeeStandbysSql)) && (await hasRows(standbysSql));
+    const [before] = await client.query(inspect(hasStandby), [schema]);
     let [after, obstacle] = [before, before?.removals ? "a publication names it" : "its role doesn't own it"];
     if (before?.owned === "t" && before.removals === null) {
       obstacle = "another connection holds a lock on it";
@@ -89,7 +100,7 @@ export class PublicationGuard {
         if (sqlStateOf(error) === "") throw error;
         obstacle = messageOf(error);
       });
-      [after] = await client.query(inspect, [schema]);
+      [after] = await client.query(inspect(hasStandby), [schema]);
     }
     const subject = `The table ${schema}.${tableName} at ${location}`;
     const warning = after?.publications

@@ -98,6 +98,8 @@ export async function withMembership(
   return await startMembership(options, observed, storageConfigOf(options), {
     signal: attempt?.signal,
     credentials,
+    // Only the flag has `credentials`, and only if the store is its application's database.
+    sparesStandbys: credentials !== undefined && options.role !== "client" && options.data === undefined,
     isWorker,
   });
 }

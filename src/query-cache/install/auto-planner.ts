@@ -4,7 +4,7 @@ import { ChangeLog } from "../change-log.ts";
 import { obstacleOf } from "../coverage.ts";
 import type { Database } from "../database.ts";
 import type { Objects } from "../objects.ts";
-import { missingGrantsOf } from "../privileges.ts";
+import { isDenied, missingGrantsOf } from "../privileges.ts";
 import { type Refusal, unwatchedBecause, unwatchedCauses } from "../refusals.ts";
 import { type AutoTables, isExcepted, keyColumnsOf, type QualifiedName } from "../tables.ts";
 import type { AutoProblems } from "./auto-problems.ts";
@@ -86,7 +86,8 @@ export class AutoPlanner {
     const catalog = await new ChangeLog(database, objects, keyColumnsOf(sqlNames)).describe();
     // A ban commits with its removal, so this order never shows a table without either.
     await this.#ledger.read(database);
-    const { own, manual, fixed, lacks_grants } = (await database.query(ownershipSql(objects)))!;
+    const { own, manual, needs_drop, lacks_grants } = (await database.query(ownershipSql(objects)))!;
+    const fixed = needs_drop !== "[]" && (await mayHaveStandby(database)) ? needs_drop! : "[]";
     const isIn = (oids: string, { members }: CatalogTable): boolean =>
       members.some((oid) => oids.includes(`"${oid}"`));
     const logged = catalog.filter(({ untracked, obstacle }) => untracked === null && obstacle === null);
@@ -109,7 +110,7 @@ export class AutoPlanner {
     const wanted = new Set(requests.flatMap((request) => this.#tablesOf(request, catalog)));
     const missing = [...wanted].filter((table) => !watched.includes(table));
     const mayReplace = (table: CatalogTable): boolean => {
-      if (!isIn(fixed!, table)) return true;
+      if (!isIn(fixed, table)) return true;
       this.#problems.advice.set(
         table.name,
         `its triggers are outdated: run ${callOf("install", [table])}${delaysStandbys}`,
@@ -127,7 +128,7 @@ export class AutoPlanner {
       watched.filter((table) => isIn(own!, table)),
     );
     this.#kept = logged
-      .filter((table) => !isIn(own!, table) || isIn(manual!, table) || isIn(fixed!, table))
+      .filter((table) => !isIn(own!, table) || isIn(manual!, table) || isIn(fixed, table))
       .map(({ name }) => name);
     const removals = this.removalsOf(losing.filter((table) => watched.some(({ name }) => name === table)));
     const steps: Step[] = [
@@ -251,6 +252,13 @@ export class AutoPlanner {
     this.#problems.clear(table);
     if (this.#denied.delete(table) && this.#denied.size === 0) this.#problems.clear("denied");
   }
+}
+
+/** A standby may also read the archive, and Aurora's share the storage. Some services hide these views. */
+function mayHaveStandby(database: Database): Promise<boolean> {
+  const sql = `SELECT WHERE EXISTS (SELECT FROM pg_stat_replication) OR EXISTS (SELECT FROM pg_replication_slots)
+    OR current_setting('archive_mode') <> 'off' OR to_regproc('aurora_version') IS NOT NULL`;
+  return database.query(sql).then(Boolean, (error: unknown) => isDenied(error) || Promise.reject(error));
 }
 
 function callOf(method: string, tables: readonly CatalogTable[]): string {

@@ -21,9 +21,6 @@ const autoComment = "Added automatically by ringcache/postgres";
 /** An advisory lock that serializes concurrent installs and uninstalls. The key is arbitrary. */
 const installLockSql = "PERFORM pg_advisory_xact_lock(1919512167, 1);";
 
-/** A standby may also read the archive, and Aurora's share the storage. */
-const mayHaveStandby = `EXISTS (SELECT FROM pg_stat_replication) OR EXISTS (SELECT FROM pg_replication_slots)
-  OR current_setting('archive_mode') <> 'off' OR to_regproc('aurora_version') IS NOT NULL`;
 /** How long an automatic removal waits for its lock, which is rarely free on a busy table. Writers queue meanwhile. */
 const retireWaitMs = 50;
 
@@ -106,7 +103,7 @@ export function grantFunctionsSql(objects: Objects): string {
 
 /**
  * Lists as JSON the OIDs of the tables with triggers: those that the role owns, and those that `"auto"` hasn't marked.
- * `fixed` has those whose triggers would have to be dropped, if the server may have a standby. `lacks_grants` says whether {@link grantFunctionsSql} has work to do.
+ * `needs_drop` has those whose triggers can't be replaced in place. `lacks_grants` says whether {@link grantFunctionsSql} has work to do.
  */
 export function ownershipSql(objects: Objects): string {
   const { triggerFunctions } = objects;
@@ -115,7 +112,7 @@ export function ownershipSql(objects: Objects): string {
     SELECT to_json(ARRAY(SELECT oid::text FROM tables WHERE is_marked IS NULL OR NOT is_marked)) AS manual,
       to_json(ARRAY(SELECT oid::text FROM tables JOIN pg_class USING (oid)
         WHERE pg_has_role(relowner, 'USAGE') AND has_schema_privilege(relnamespace, 'USAGE'))) AS own,
-      to_json(ARRAY(SELECT tgrelid::text FROM pg_trigger WHERE CASE WHEN ${needsDropSql(objects)} THEN ${mayHaveStandby} END)) AS fixed,
+      to_json(ARRAY(SELECT tgrelid::text FROM pg_trigger WHERE ${needsDropSql(objects)})) AS needs_drop,
       EXISTS (${deniedFunctionsSql(objects)}) AS lacks_grants`;
 }
 

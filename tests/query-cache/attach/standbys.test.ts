@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { needsPrograms } from "../../support/requirements.ts";
 import { startPgpool } from "../../support/servers/postgres.ts";
+import { projectOf } from "../register/project.ts";
 import { seven, watched, withStandby } from "../shop.ts";
 import { attach, bySeven } from "./application.ts";
 
@@ -106,4 +107,53 @@ test("what the primary answers through Pgpool-II is cached, until a write", asyn
     expect(await app.rows(bySeven)).toEqual([{ price }]);
   }
   expect(shop.warnings).toEqual([]);
+});
+
+test("no statement fails if Pgpool-II chooses a server for each", async (context) => {
+  needsPrograms(context, "postgres", "pgpool");
+  const { shop, standby } = await withStandby();
+  const proxy = await startPgpool(shop.server, standby, "both");
+  onTestFinished(() => proxy.stop());
+  const app = await attach({ ...shop, urlFor: () => proxy.url });
+  for (let n = 1; n < 100; n++) {
+    const query = { text: "SELECT 1000 / $1::int AS n FROM products WHERE id = 7", values: [n] };
+    const computed = () => app.queries.getOrSet(`${n}`, () => app.rows(query), { ttl: "1h", reads: seven });
+    for (const read of [() => app.rows(query), computed])
+      expect(await read()).toEqual([{ n: Math.floor(1000 / n) }]);
+    if (n % 5 === 0) await expect(app.rows({ ...query, values: [0] })).rejects.toThrow("division by zero");
+  }
+});
+
+test("Pgpool-II takes no check for a write, after which it would send a session to the primary", async (context) => {
+  needsPrograms(context, "postgres", "pgpool");
+  const { shop, standby } = await withStandby();
+  const proxy = await startPgpool(shop.server, standby, "standby", [
+    "disable_load_balance_on_write = always",
+  ]);
+  onTestFinished(() => proxy.stop());
+  const app = await attach({ ...shop, urlFor: () => proxy.url });
+  await app.expectRefused(bySeven, "standby");
+  await app.queries.getOrSet("price", () => app.rows(bySeven), { ttl: "1h", reads: seven });
+  expect(await app.rows("SELECT inet_server_port() AS port")).toEqual([{ port: standby.port }]);
+});
+
+test("the flag's heartbeats don't stall a standby that runs a long report, but a node with a disk keeps its table logged", async (context) => {
+  needsPrograms(context, "postgres");
+  const { shop, standby, replicated } = await withStandby();
+  const project = projectOf(shop);
+  const persistence = () => shop.sql("SELECT relpersistence FROM pg_class WHERE relname = 'ringcache_state'");
+  const withDisk = await project.serve(undefined, { RINGCACHE_DATA: "data", RINGCACHE_PLATFORM: "disk" });
+  expect(await persistence()).toEqual([{ relpersistence: "p" }]);
+  await withDisk.program.kill();
+  await project.serve();
+  await replicated();
+  const report = await standby.admin();
+  onTestFinished(() => report.end());
+  await report.query("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE categories");
+  const revision = () => shop.sql("SELECT sum(revision) FROM ringcache.ringcache_state");
+  await expect.poll(revision, patiently).not.toEqual(await revision());
+  await shop.sql("VACUUM ringcache.ringcache_state");
+  await shop.sql("INSERT INTO categories VALUES (3)");
+  await replicated();
+  expect(await persistence()).toEqual([{ relpersistence: "u" }]);
 });

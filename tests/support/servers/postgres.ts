@@ -278,18 +278,19 @@ export async function startPgBouncer(
   };
 }
 
-/** Starts Pgpool-II, which sends all the SELECTs that it balances to one of the two servers. */
+/** Starts Pgpool-II. With `both`, it chooses a server for each SELECT. */
 export async function startPgpool(
   primary: PostgresServer,
   standby: PostgresServer,
-  readsFrom: "primary" | "standby",
+  readsFrom: "primary" | "standby" | "both",
+  settings: readonly string[] = [],
 ) {
   const folder = new ServerFolder("pgpool");
   const port = await freePort();
   const backends = Object.entries({ primary, standby }).flatMap(([name, server], i) => [
     `backend_hostname${i} = '127.0.0.1'`,
     `backend_port${i} = ${server.port}`,
-    `backend_weight${i} = ${name === readsFrom ? 1 : 0}`,
+    `backend_weight${i} = ${[name, "both"].includes(readsFrom) ? 1 : 0}`,
   ]);
   const config = [
     "backend_clustering_mode = 'streaming_replication'",
@@ -302,7 +303,9 @@ export async function startPgpool(
     "num_init_children = 16",
     "sr_check_user = 'app'",
     "sr_check_database = 'app'",
+    `statement_level_load_balance = ${readsFrom === "both"}`,
     ...backends,
+    ...settings,
   ];
   const file = folder.write("pgpool.conf", `${config.join("\n")}\n`);
   await folder.start(["-n", "-f", file, "-F", folder.write("pcp.conf", "")], /successfully started/);
