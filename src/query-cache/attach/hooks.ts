@@ -62,11 +62,14 @@ export function installHooks(
       send: () => submit.call(query, client.connection),
     };
     marksOf(query)[intercepted] = true;
-    query.submit = () => {
+    // V8 allocates a function literal that is assigned to a property in the old generation. From there it would keep the
+    // query, its rows and its caller's request alive until the next full collection.
+    const submitOnce = (): Submitted => {
       marksOf(query)[intercepted] = false;
       query.submit = submit;
       return onSubmit(call);
     };
+    query.submit = submitOnce;
   }
 
   const removals = [

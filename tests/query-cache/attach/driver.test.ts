@@ -1,7 +1,7 @@
 /** An attached `pg` behaves like a plain one. */
 import { once } from "node:events";
 import { createRequire } from "node:module";
-import { inspect } from "node:util";
+import { inspect, promisify } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import * as sharedPg from "pg";
@@ -91,6 +91,21 @@ test("an idle connection keeps neither the result nor the parameters of its last
     runInNewContext("gc")();
     expect(references.filter((each) => each.deref() !== undefined)).toEqual([]);
   }, 5_000);
+});
+
+test("the rows of a finished statement are freed without a full garbage collection", async () => {
+  const app = await attach(await empty());
+  // The promise that a client returns would keep the rows itself, so this passes a callback, as a pool does.
+  const query = promisify(app.client.query.bind(app.client)) as (text: string) => Promise<unknown>;
+  const read = () => query("SELECT repeat('a', 50000), random()");
+  setFlagsFromString("--expose-gc");
+  const gc = runInNewContext("gc");
+  await read();
+  gc();
+  const before = process.memoryUsage().heapUsed;
+  for (let i = 0; i < 200; i++) await read();
+  gc({ type: "minor" });
+  expect(process.memoryUsage().heapUsed - before).toBeLessThan(5e6);
 });
 
 test.for([
