@@ -30,7 +30,10 @@ export interface QueryCacheOptions<T extends Tables | TableNames | "auto" = Tabl
   readonly except?: TableNames;
   /** How long after a commit a read may still return the old result. With 0, every read waits for a catch-up. Default: 1 s. */
   readonly maxLag?: Duration;
-  /** The memory for the results of `attach` in this process, in bytes or as a size such as `"256mb"`. At least 1 MiB. Default: 64 MiB. */
+  /**
+   * The memory for the results of `attach` in this process, in bytes or as a size such as `"256mb"`. At least 1 MiB.
+   * Default: 10% of machine or container memory, at most 64 MiB.
+   */
   readonly maxMemory?: number | string;
 }
 

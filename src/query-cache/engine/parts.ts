@@ -1,5 +1,6 @@
 /** The parts of a query cache, from the bottom up. Those of an attached driver are in `attach/parts.ts`. */
 import type { RingcacheError } from "../../base/errors.ts";
+import { machineMemoryBytes } from "../../base/machine.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { QueryBackend } from "../../library/query-backend.ts";
 import type { SharedParts } from "../attach/parts.ts";
@@ -23,7 +24,12 @@ export interface Settings {
   readonly sizeBytesMax: number;
 }
 
-export const defaultLimits = { maxLagMs: 1_000, sizeBytesMax: 64 * 1024 * 1024 };
+export const defaultLimits = {
+  maxLagMs: 1_000,
+  get sizeBytesMax(): number {
+    return Math.min(Math.floor(machineMemoryBytes() / 10), 64 * 1024 * 1024);
+  },
+};
 
 const catchUpTimeoutMs = 5_000;
 

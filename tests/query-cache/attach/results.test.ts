@@ -74,6 +74,17 @@ test("a scan keeps neither more than maxMemory nor displaces the results in use"
     expect(() => shop.open({ maxMemory } as never)).toThrow("maxMemory must be");
 });
 
+test("by default, results take at most a tenth of a small container's memory", async () => {
+  const shop = await empty();
+  const limit = vi.spyOn(process, "constrainedMemory").mockReturnValue(200e6);
+  const app = await attach(shop).finally(() => limit.mockRestore());
+  const text = "SELECT repeat('a', 500000), $1::int FROM products WHERE id = 7";
+  for (let id = 0; id < 30; id++) await app.cached({ text, values: [id] });
+  expect(app.queries.status().results!.memory_bytes).toSatisfy(
+    (bytes: number) => bytes > 18e6 && bytes <= 20e6,
+  );
+});
+
 test.for([
   ["clear()", (cache: Cache) => cache.clear()],
   ["a clear of cached entries", (cache: Cache) => cache.clear({ only: "cached" })],
