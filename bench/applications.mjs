@@ -7,11 +7,10 @@
  * response that differs between the sides in a scenario without writes.
  *
  * `--only` matches an application and a scenario, as in "Payload, repeated reads", or a case that needs neither
- * application: "unlisted writes", "sessions", "write catch-up", "background cost" and "parser memory".
+ * application: "unlisted writes", "sessions", "write catch-up" and "background cost".
  * The first run installs and seeds the applications in `.artefacts/bench-vendure` and `.artefacts/bench-payload`.
  */
 import { measureBackgroundCost, measureCatchUp } from "./applications/catch-up.mjs";
-import { measureParserMemory } from "./applications/parser-memory.mjs";
 import { payload } from "./applications/payload-requests.mjs";
 import { measureApplication } from "./applications/scenarios.mjs";
 import { measureSmallServers } from "./applications/small-servers.mjs";
@@ -28,6 +27,5 @@ export async function run(plan) {
     ...(await measureApplication(payload, plan)),
     ...(await measureSmallServers(plan)),
     ...(await measureCatchUp(plan)),
-    ...(await measureParserMemory(plan)),
   ];
 }

@@ -32,6 +32,7 @@ const benches = {
   coordination: "failover, idle cost and getOrSet with a folder and PostgreSQL, against NATS",
   "query-cache": "queryCache's hits, hit rate, sync() and triggers, against invalidating by hand",
   applications: "Vendure and Payload with ringcache/postgres/register, against the same without ringcache",
+  "application-memory": "the RSS of those applications under two minutes of load",
   start: "startup time, idle cost and package size",
   application: "library calls, against cache-manager, bentocache and lru-cache",
   near: "near-cache reads against those libraries, and the cost to writes and failover",
@@ -56,7 +57,7 @@ const benches = {
 };
 
 function usage() {
-  const lines = Object.entries(benches).map(([name, what]) => `  ${name.padEnd(14)}${what}`);
+  const lines = Object.entries(benches).map(([name, what]) => `  ${name.padEnd(20)}${what}`);
   return [
     "npm run bench -- NAME [--json] [--rounds N] [--seconds S]",
     "npm run bench -- web [--json] [--rounds N] [--seconds S] [--delay] [--brief RE] [--stores RE] [--warm-up N] [--release FOLDER]",
@@ -69,9 +70,9 @@ function usage() {
     ...lines,
     "",
     "  --json       one line of JSON per comparison",
-    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web, neighbours: 3)",
+    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web, neighbours: 3; application-memory: 1)",
     "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; neighbours: 20; query-cache: 1; applications: 4)",
-    "  --only RE    web, cluster, fleet, neighbours, libraries, coordination, moves, pubsub, query-cache, applications, revisions: run only the cases whose names match",
+    "  --only RE    web, cluster, fleet, neighbours, libraries, coordination, moves, pubsub, query-cache, applications, application-memory, revisions: run only the cases whose names match",
     "               web: 'near hits', 'tags' and 'invalidateTag' run only if selected",
     "  --delay      web: also measure latency with 0.3 to 0.5 ms per round trip on every link (Linux only)",
     "  --brief RE   web: give the rows that match one round and no delay",
@@ -97,6 +98,7 @@ function defaultsOf(name) {
   if (name === "web") return { rounds: "3", seconds: "27" };
   if (name === "neighbours") return { rounds: "3", seconds: "20" };
   if (name === "applications") return { rounds: "5", seconds: "4" };
+  if (name === "application-memory") return { rounds: "1", seconds: "1" };
   return { rounds: "5", seconds: name === "query-cache" ? "1" : "2" };
 }
 

@@ -22,6 +22,7 @@ const published = {
   fleet: ["--rounds", "3", "--seconds", "3", "--only", "^sharedCache, (3|8) .*(writes|flight)|kill"],
   neighbours: ["--rounds", "1"],
   applications: ["--rounds", "5", "--seconds", "4"],
+  "application-memory": ["--rounds", "2"],
   "query-cache": ["--rounds", "3"],
   libraries: ["--rounds", "3", "--only", "^(rate limiter, 50|broadcast, 10) a second: (CPU per call|p50)$"],
   cluster: [

@@ -4,7 +4,7 @@ import { sharedCache } from "ringcache";
 import { queryCache } from "ringcache/postgres";
 import { serve } from "../support/serve.mjs";
 
-const { DATABASE_URL: url, RINGCACHE_COORDINATION: coordination, DEFERS_ATTACH: defersAttach } = process.env;
+const { DATABASE_URL: url, RINGCACHE_COORDINATION: coordination } = process.env;
 // The application's own copy.
 const pg = createRequire(process.argv[1])("pg");
 
@@ -17,11 +17,9 @@ const cache = sharedCache({ coordination });
 await cache.bindToProcess();
 const queries = queryCache(cache, { url, tables: rows.map((row) => row.tablename) });
 await queries.install();
-if (!defersAttach) await queries.attach(pg);
+await queries.attach(pg);
 
 serve({
   status: () => cache.status(),
   queryStatus: () => queries.status(),
-  sync: () => queries.sync(),
-  attach: () => queries.attach(pg),
 });

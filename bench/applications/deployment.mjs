@@ -33,12 +33,12 @@ function ready(worker) {
   });
 }
 
-/** @type {(options: { program: string, count: number, url: string, isAttached: boolean, usesNats?: boolean, preloads?: string[], variables?: Record<string, string> }, defer: Defer) => Promise<Worker[]>} */
+/** @type {(options: { program: string, count: number, url: string, isAttached: boolean, usesNats?: boolean, preloads?: string[] }, defer: Defer) => Promise<Worker[]>} */
 export async function startWorkers(
-  { program, count, url, isAttached, usesNats = true, preloads = ["./attach.mjs"], variables },
+  { program, count, url, isAttached, usesNats = true, preloads = ["./attach.mjs"] },
   defer,
 ) {
-  const env = { ...variables, NODE_ENV: "production", DATABASE_URL: url };
+  const env = { NODE_ENV: "production", DATABASE_URL: url };
   const execArgv = ["--import", import.meta.resolve("../support/serve.mjs")];
   if (isAttached && usesNats) {
     const nats = await startNats();

@@ -52,7 +52,6 @@ const figures = {
   p99: { label: "p99 latency", unit: "ms" },
   serverCpuMicros: { label: "database CPU", unit: "µs/request", atMost: true },
   messages: { label: "statements", unit: "per request" },
-  rssMegabytes: { label: "worker RSS", unit: "MB" },
   perCpuSecondInAll: { label: "requests per CPU second of workers and database", unit: "requests" },
   perSecond: { label: "throughput", unit: "requests/s" },
 };
@@ -83,7 +82,7 @@ function scenariosOf({
       name: "repeated reads",
       read: (i) => reads[i % reads.length](7),
       inFlight: 1,
-      targets: { mean: latencyTarget, p99: null, serverCpuMicros: 0.2, messages: null, rssMegabytes: null },
+      targets: { mean: latencyTarget, p99: null, serverCpuMicros: 0.2, messages: null },
     },
     { ...worstCase(0.95), name: "unique keys", read: (i) => lookUp(1 + (i % itemCount), itemCount + 1 + i) },
     { ...zipf(ratioOf(local), ratioOf(localCpu)), name: "Zipf, local" },
@@ -104,7 +103,7 @@ function scenariosOf({
 }
 
 /** @type {(application: Application, scenario: Scenario, side: Side) => object} A subject for {@link measure}. */
-function subjectOf(application, { read, writeEvery, rotation, inFlight }, side) {
+export function subjectOf(application, { read, writeEvery, rotation, inFlight }, side) {
   const { workers, database, authorization, isAttached } = side;
   const nextRead = zipfKeys(1, itemCount, 1);
   const nextWritten = zipfKeys(0, itemCount, 12_345);

@@ -1,4 +1,4 @@
-/** A process of the `applications` benchmark's catch-up and memory cases. It only uses `pg`, which a preload may have attached. */
+/** A process of the `applications` benchmark's catch-up cases. It only uses `pg`, which a preload may have attached. */
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 import { zipfKeys } from "../support/eviction-workloads.mjs";
@@ -48,6 +48,5 @@ serve({
   write: (load) => queryRows(load, update),
   readFirstRows: (load) => queryPaced(load, readsPerSecond, select, 0),
   writeOtherRows: (load) => queryPaced(load, commitsPerSecond, update, 1),
-  query: async (sql, values) => (await pool.query(sql, values)).rowCount,
 });
 console.log("ready");
