@@ -43,7 +43,7 @@ export class Seen {
       if (relation.obstacle === "systemTable") continue;
       if (relation.obstacle === "temporary" || relation.is_filtered)
         this.refusal ??= unwatchedBecause(relation.is_filtered ? "rowSecurity" : "temporary", relation.name);
-      else if (relation.is_view) this.hasView = true;
+      else if (relation.is_followed) this.hasView = true;
       else this.tables.set(relation.oid, relation);
     }
   }

@@ -53,7 +53,8 @@ export class HeldResponses {
     const hold: Hold = { writes: 0, end: undefined };
     this.#holds.set(response, hold);
     const original = response.end;
-    response.end = (...args: unknown[]) => {
+    // V8 allocates a function literal that is assigned to a property in the old generation, where it would outlive the response.
+    const endAfterWrites = (...args: unknown[]): ServerResponse => {
       const end = (): ServerResponse => this.#runAs(request, () => Reflect.apply(original, response, args));
       if (hold.writes === 0) return end();
       // `writeHead` sends nothing yet, but tells later middleware that the request has been answered.
@@ -61,6 +62,7 @@ export class HeldResponses {
       hold.end ??= end;
       return response as ServerResponse;
     };
+    response.end = endAfterWrites;
     return hold;
   }
 

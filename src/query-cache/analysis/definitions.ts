@@ -47,6 +47,11 @@ export class Definitions {
     return searchPath.find((schema) => schemas?.includes(schema));
   }
 
+  /** Whether a table with triggers is the only relation of this name. */
+  isWatchedTable(relation: string): boolean {
+    return ownValue(this.#reply.namesakes, relation)?.length === 1;
+  }
+
   /** See {@link DefinitionsReply.plain_types}. */
   isPlainType(oid: string): boolean {
     return this.#reply.plain_types.includes(oid);

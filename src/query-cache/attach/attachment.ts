@@ -133,7 +133,7 @@ export class Attachment {
       const factories = this.#shared.reader.factories.of(call.loads);
       return factories.length === 0
         ? session.send(call, statement)
-        : sendInFactories(this.#shared.objects, { call, session, statement, effect, factories });
+        : sendInFactories(follower.definitions, { call, session, statement, effect, factories });
     }
     if (refusal === undefined) reader.read({ call, session, statement, parameters });
     else reader.refuse({ call, session, statement, parameters }, refusal);

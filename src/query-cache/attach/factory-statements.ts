@@ -1,7 +1,8 @@
 /** Sends the statements of `getOrSet` factories, and finds out what each has read, and on which server. */
+
+import type { Definitions } from "../analysis/definitions.ts";
 import { Effect } from "../analysis/effect.ts";
 import type { Seen } from "../factory-reads.ts";
-import type { Objects } from "../objects.ts";
 import type { Refusal } from "../refusals.ts";
 import { resolveSql } from "../relations.ts";
 import type { ClientSession } from "./client-session.ts";
@@ -20,7 +21,7 @@ export interface FactoryStatement {
   readonly factories: readonly Seen[];
 }
 
-export function sendInFactories(objects: Objects, sent: FactoryStatement): Submitted {
+export function sendInFactories(definitions: Definitions | undefined, sent: FactoryStatement): Submitted {
   const { call, session, statement, effect, factories } = sent;
   const { sources, ctes, functions, isSkimmed } = statement.syntax;
   const refuse = (refusal: Refusal): void => {
@@ -33,9 +34,13 @@ export function sendInFactories(objects: Objects, sent: FactoryStatement): Submi
     refuse({ message: parameters });
     return session.send(call, statement);
   }
-  const names = factories.at(-1)!.bareNames;
-  for (const [sqlName, { schema, relation }] of sources)
-    if (schema !== undefined || !ctes.has(relation)) names.push(sqlName);
+  const named = [...sources].filter(
+    ([, { schema, relation }]) => schema !== undefined || !ctes.has(relation),
+  );
+  const check = resolveSql(
+    new Set(factories.at(-1)!.bareNames.concat(named.map(([sqlName]) => sqlName))),
+    !named.every(([, { relation }]) => definitions?.isWatchedTable(relation)),
+  );
   const record = (checked: Checked): void => {
     if ("message" in checked) refuse(checked);
     else for (const seen of factories) seen.add(JSON.parse(checked.row[0]!));
@@ -43,9 +48,8 @@ export function sendInFactories(objects: Objects, sent: FactoryStatement): Submi
   const read = { call, statement, parameters };
   // A check that fails would undo what its statement has done.
   const isHarmless = effect <= Effect.readOnly && !functions.has("pg_notify");
-  if (isHarmless && isPlain(call) && session.mayCheckBehind(read))
-    session.sendChecked(read, resolveSql(objects, names), record);
-  else session.sendAfterCheck(read, resolveSql(objects, names), record);
+  if (isHarmless && isPlain(call) && session.mayCheckBehind(read)) session.sendChecked(read, check, record);
+  else session.sendAfterCheck(read, check, record);
   return null;
 }
 

@@ -64,7 +64,7 @@ export function createAttachedParts(shared: SharedParts, parse: Parse): Attached
   const checks = new LogChecks({ objects, local, shared, unlogged, savings });
   const statements = new Statements(parse);
   const turn = new IoTurn();
-  const unwatched = new UnwatchedReads({ installer, follower, objects }, runtime);
+  const unwatched = new UnwatchedReads({ installer, follower }, runtime);
   const reader = new StatementReader(
     {
       statements,

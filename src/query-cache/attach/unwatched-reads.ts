@@ -3,7 +3,6 @@ import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { AutoInstaller } from "../install/auto-installer.ts";
 import { RequestPauses } from "../install/request-pauses.ts";
-import type { Objects } from "../objects.ts";
 import { failed, type Refusal, unwatchedBecause } from "../refusals.ts";
 import { type Relation, type Resolved, resolveSql } from "../relations.ts";
 import type { AttachedFollower } from "./attached-follower.ts";
@@ -11,7 +10,7 @@ import { digestOf } from "./digest.ts";
 import type { Checked } from "./message-interceptor.ts";
 import type { StatementRead } from "./statement-reader.ts";
 
-/** What a statement's names mean on its connection. */
+/** What a statement's names mean on its connection. Those without triggers come first. */
 interface Known {
   readonly relations: readonly Relation[];
   /** Why no trigger can help. */
@@ -23,7 +22,6 @@ type Repetition = "requested" | "written" | "noRepeat";
 export interface UnwatchedParts {
   readonly installer: AutoInstaller | undefined;
   readonly follower: Pick<AttachedFollower, "definitions" | "origin">;
-  readonly objects: Objects;
 }
 
 /** A repeat outweighs this many writes, because a result may survive the writes of other rows. */
@@ -54,7 +52,7 @@ export class UnwatchedReads {
   /** Returns the cause of `refusal`. Or it sends the statement with a check that finds the cause, and returns undefined. */
   explain(read: StatementRead, refusal: Refusal): Refusal | undefined {
     const { session, statement } = read;
-    const { installer, follower, objects } = this.#parts;
+    const { installer, follower } = this.#parts;
     const shape = statement.shapeId + session.endpoint + session.context.lastId;
     const repetition = installer && this.#repetitionOf(read);
     const known = this.#known.get(shape);
@@ -63,7 +61,7 @@ export class UnwatchedReads {
     const needsCheck = isRequest || (known === undefined && statement.stats.calls > 1);
     if (!needsCheck || !session.mayCheckBehind(read)) return this.#causeOf(known, repetition, refusal);
     if (isRequest) this.#pauses.start(request);
-    session.sendChecked(read, resolveSql(objects, statement.syntax.sources.keys()), (checked) => {
+    session.sendChecked(read, resolveSql(statement.syntax.sources.keys()), (checked) => {
       const found = this.#known.set(shape, this.#knownFrom(checked));
       const sqlNames = found.relations.map(({ name }) => name);
       if (isRequest && found.obstacle === undefined && sqlNames.length > 0)
@@ -91,7 +89,10 @@ export class UnwatchedReads {
   #knownFrom(checked: Checked): Known {
     if ("message" in checked) return { relations: [], obstacle: checked === failed ? undefined : checked };
     const { origin, relations } = JSON.parse(checked.row[0]!) as Resolved;
-    if (this.#parts.follower.origin?.startsWith(origin) === false)
+    const { follower } = this.#parts;
+    const rank = ({ relation }: Relation): number => Number(follower.definitions?.isWatchedTable(relation));
+    relations.sort((a, b) => rank(a) - rank(b) || a.name.localeCompare(b.name));
+    if (follower.origin?.startsWith(origin) === false)
       return { relations, obstacle: unwatchedBecause("otherDatabase", relations[0]?.name ?? "it") };
     const found = relations.find(({ obstacle }) => obstacle !== null);
     return { relations, obstacle: found && unwatchedBecause(found.obstacle!, found.name) };
