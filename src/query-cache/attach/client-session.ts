@@ -9,8 +9,13 @@ import { hasPipelinedQueries, type PgClient, preparedTextOf } from "./driver.ts"
 import type { Call, Submitted } from "./hooks.ts";
 import { KeepAlive } from "./keep-alive.ts";
 import { ConnectionChecks, type LogChecks } from "./log-checks.ts";
-import { type Checked, isDisconnect, MessageInterceptor } from "./message-interceptor.ts";
-import type { Message, Recording } from "./recorded-result.ts";
+import {
+  type Checked,
+  type CheckedStatement,
+  isDisconnect,
+  MessageInterceptor,
+} from "./message-interceptor.ts";
+import type { Message } from "./recorded-result.ts";
 import { SessionContext } from "./session-context.ts";
 import type { Statement } from "./statements.ts";
 import type { WriteBarrier } from "./write-barrier.ts";
@@ -142,11 +147,11 @@ export class ClientSession {
     { call, statement: { stats, text }, parameters }: Execution,
     columns: string,
     onChecked: (checked: Checked) => void,
-    recording?: Recording,
+    miss?: Pick<CheckedStatement, "recording" | "isDirect">,
   ): void {
     const name = (preparedTextOf(call) === undefined && call.query.name) || undefined;
     this.#startTiming(stats);
-    this.interceptor.check({ text, values: parameters, name, recording }, columns, onChecked);
+    this.interceptor.check({ text, values: parameters, name, ...miss }, columns, onChecked);
   }
 
   /** For a statement that can't share a transaction with its check. */

@@ -3,6 +3,7 @@ import { originSql } from "../objects.ts";
 import { textArray } from "../sql.ts";
 import type { AttachedState } from "./attached-follower.ts";
 import { digestOf } from "./digest.ts";
+import type { PgClient } from "./driver.ts";
 
 interface ContextReply {
   /** See {@link originSql}. */
@@ -21,6 +22,8 @@ export interface Context extends Pick<ContextReply, "origin" | "database" | "sch
   /** Why the session can't use the cache. */
   readonly refusal: string | undefined;
   readonly isPooled: boolean;
+  /** The server sees the client's own TCP port, so no proxy can send a statement elsewhere. */
+  readonly isDirect: boolean;
   /** An expression whose value is `expected` as long as this context applies. Behind a pooler, it costs as much as a probe. */
   readonly check: { readonly sql: string; readonly expected: string };
   /** The connection must send something this often while it gets hits, or it may be closed as idle. */
@@ -75,18 +78,24 @@ const directCheckSql = "pg_catalog.concat(pg_catalog.pg_conf_load_time(), pg_cat
 
 export function probeSql(state: AttachedState): string {
   return `SELECT ${contextSql(state)}, ${directCheckSql}, pg_catalog.pg_backend_pid(),
-    date_part('epoch', current_setting('idle_session_timeout', true)::interval) * 1000`;
+    date_part('epoch', current_setting('idle_session_timeout', true)::interval) * 1000, pg_catalog.inet_client_port()`;
 }
 
 /** Parses the result of {@link probeSql}. A pooler is detected by announcing a process ID that isn't the backend's. */
 export function contextOf(
   row: readonly string[],
-  announcedPid: number | null,
+  { processID, connection }: PgClient,
   state: AttachedState,
 ): Context {
-  const [json, checked, pid, idleTimeoutMs] = row as [string, string, string, string | null];
+  const [json, checked, pid, idleTimeoutMs, port] = row as [
+    string,
+    string,
+    string,
+    string | null,
+    string | null,
+  ];
   const { is_altered, refusal, ...identity } = JSON.parse(json) as ContextReply;
-  const isPooled = pid !== String(announcedPid);
+  const isPooled = pid !== String(processID);
   return {
     ...identity,
     id: digestOf(state.definitions.version + JSON.stringify(identity)),
@@ -96,6 +105,7 @@ export function contextOf(
         ? "the connection has changed its role or settings behind a pooler"
         : undefined),
     isPooled,
+    isDirect: !isPooled && port === String(connection.stream.localPort),
     check: isPooled ? { sql: contextSql(state), expected: json } : { sql: directCheckSql, expected: checked },
     keepAliveMs: Math.min(
       keepAliveMsMax[isPooled ? "pooled" : "direct"],

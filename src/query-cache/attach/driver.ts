@@ -14,6 +14,7 @@ export interface PgConnection extends EventEmitter {
   readonly stream: {
     readonly destroyed: boolean;
     readonly writable: boolean;
+    readonly localPort?: number;
     destroy(): void;
     cork?(): void;
     uncork?(): void;

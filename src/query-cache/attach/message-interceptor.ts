@@ -17,7 +17,9 @@ export interface CheckedStatement {
   readonly values: readonly Parameter[];
   /** Also prepares the statement under this name. */
   readonly name?: string | undefined;
-  readonly recording?: Recording | undefined;
+  readonly recording?: Recording;
+  /** The connection is known to lead straight to the primary. Proving that takes as long as a simple statement. */
+  readonly isDirect?: boolean;
 }
 
 /** The values of a check, and how long the database has taken for its statement. Or why nothing may be concluded from that statement. */
@@ -25,9 +27,10 @@ export type Checked = { readonly row: readonly string[]; readonly durationMs: nu
 
 /** The check's portal, which must not replace the statement's unnamed one. */
 const portal = "ringcache";
+const durationSql = "pg_catalog.date_part('epoch', pg_catalog.statement_timestamp() - pg_catalog.now())";
 /** A proxy such as Pgpool-II can send a statement and its check to different servers. Only the statement's has its portal. */
 const durationOnPrimarySql = `CASE WHEN NOT ${isStandbySql} AND EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE name = '')
-  THEN pg_catalog.date_part('epoch', pg_catalog.statement_timestamp() - pg_catalog.now()) END`;
+  THEN ${durationSql} END`;
 const onStandby = { message: "it was sent to a standby, directly or by a load balancer" };
 
 /** Events that belong to the connection, not to the running statement, and so are never hidden from the client. */
@@ -115,7 +118,7 @@ export class MessageInterceptor {
    * learns that the statement has ended. Without `own`, a trivial SELECT takes its place, and the client sees nothing.
    */
   check(own: CheckedStatement | undefined, columns: string, onChecked: (checked: Checked) => void): void {
-    const { text, values, name, recording } = own ?? { text: "SELECT 1", values: [] };
+    const { text, values, name, recording, isDirect } = own ?? { text: "SELECT 1", values: [] };
     const connection = this.#connection;
     connection.stream.cork?.();
     if (name !== undefined) connection.parse({ name, text });
@@ -124,7 +127,7 @@ export class MessageInterceptor {
     connection.bind({ values });
     connection.describe({ type: "P" });
     connection.execute({});
-    connection.parse({ text: `SELECT ${columns}, ${durationOnPrimarySql}` });
+    connection.parse({ text: `SELECT ${columns}, ${isDirect ? durationSql : durationOnPrimarySql}` });
     connection.bind({ portal });
     connection.execute({ portal });
     // Pgpool-II would otherwise route the next portal of this name like this one.

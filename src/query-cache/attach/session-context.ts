@@ -74,7 +74,7 @@ export class SessionContext {
     const startMs = this.#runtime.monotonicMs();
     const row = await this.#select(probeSql(state));
     this.#budget.spend("probe", this.#runtime.monotonicMs() - startMs);
-    const context = row && contextOf(row, this.#client.processID, state);
+    const context = row && contextOf(row, this.#client, state);
     const mayRenew = context?.isPooled === false && context.refusal === undefined;
     this.#probed = { context, version: state.definitions.version, untilMs: startMs + lifeMs, mayRenew };
     this.lastId = context?.id ?? "";

@@ -290,12 +290,10 @@ export class StatementReader {
       const message = store(checked);
       statement.stats.recordMiss(message ?? cause, message === undefined ? undefined : { message });
     };
-    session.sendChecked(
-      read,
-      `${context.check.sql}${checksRoles ? `, ${rolesSql}` : ""}`,
-      onChecked,
+    session.sendChecked(read, `${context.check.sql}${checksRoles ? `, ${rolesSql}` : ""}`, onChecked, {
       recording,
-    );
+      isDirect: context.isDirect,
+    });
   }
 
   #whyUnstorable({ parameters, statementMs }: AdmittedRead, { isPooled }: Context): Refusal | undefined {
