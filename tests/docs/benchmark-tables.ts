@@ -234,7 +234,7 @@ export const blocks: Labels = {
       `With sessions, the ratio of requests per CPU second, of workers and database together, is ${ratioText(ratioOf("applications", "node:http, sessions: requests per CPU second of workers and database"))}.`,
       `With 100 tables and ten commits a second, eight processes that only get hits add ${figure(caseOf("applications", "background cost")[0])}% of a core to the database's load.`,
     ].join("\n"),
-    "One worker gets two minutes of concurrent load with 10% writes. Without a memory limit, V8 lets a heap reach four times its\nlive size, so runs vary by 100 MB:",
+    "One worker gets two minutes of concurrent load with 10% writes. Without a memory limit, V8 lets a heap reach four times its\nlive size. That includes the results, which are 17 MB in Vendure. Runs vary by 100 MB:",
     grid(
       "RSS with / without",
       { Vendure: "Vendure", Payload: "Payload" },
