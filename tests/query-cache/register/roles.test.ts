@@ -186,7 +186,9 @@ test("new objects get the owner of the existing ones, until REASSIGN OWNED moves
   await setUp(shop, shop.urlFor(login));
   expect(await ownersOf(shop)).toEqual([login]);
 
-  await (await shop.connect(login)).query("REASSIGN OWNED BY CURRENT_USER TO app");
+  await (await shop.connect(login)).query(
+    "ALTER SCHEMA ringcache OWNER TO app; REASSIGN OWNED BY CURRENT_USER TO app",
+  );
   await shop.admin(`DROP ROLE ${login}`);
   await dump(shop);
   expect(await invalidatedBy(shop.queries, () => shop.sql(update))).toEqual([seven]);
