@@ -34,6 +34,7 @@ const slowUnits = [
   "src/cli/client/attic-merge.test.ts",
   "src/http/{routes,server}.test.ts",
   "src/library/{requests/circuit-breaker,clear,loads/loading,methods,node-id,shared-cache,values,watching}.test.ts",
+  "src/library/{loads/takeover,versions}.test.ts",
   "src/library/{near/near-admission,near/transparency,pool/start-worker}.test.ts",
   "src/peers/{carrier,peers}.test.ts",
   "src/redis/commands/{data/chunked/replacement,data/collections,pubsub/backplane}.test.ts",

@@ -1,5 +1,5 @@
 /**
- * ringcache as a store of express-rate-limit and `@fastify/rate-limit`.
+ * ringcache as a store of express-rate-limit, `@fastify/rate-limit` and `@nestjs/throttler`.
  *
  * ```ts
  * import { expressStore, fastifyStore } from "ringcache/rate-limit";
@@ -10,3 +10,8 @@
 export { type ExpressStore, expressStore } from "./rate-limit/express.ts";
 export { type FastifyStore, fastifyStore } from "./rate-limit/fastify.ts";
 export type { RateLimitStoreOptions } from "./rate-limit/settings.ts";
+export {
+  type ThrottlerStorage,
+  type ThrottlerStorageOptions,
+  throttlerStorage,
+} from "./rate-limit/throttler.ts";

@@ -12,7 +12,7 @@ import { EventEmitter } from "node:events";
 import { RingcacheError } from "../base/errors.ts";
 import { dateOf, microtask } from "../base/runtime.ts";
 import { type Duration, requireDuration } from "../config/durations.ts";
-import { described, requireOptions } from "../config/options.ts";
+import { described, requireFunction, requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
 import { markProcessStateful } from "../library/lifecycle/stateful-process.ts";
 import { sessionBackendMethod } from "../library/session-backend.ts";
@@ -24,7 +24,7 @@ import { Sessions } from "./session/sessions.ts";
 
 markProcessStateful();
 
-export interface SessionStoreOptions {
+export interface SessionStoreOptions<Stored = Record<string, unknown>> {
   /** The cache namespace that holds the sessions. Default: `"session"`. */
   readonly namespace?: string;
   /** How long a session whose cookie has no expiry outlives its last request. Default: one day. */
@@ -37,6 +37,8 @@ export interface SessionStoreOptions {
    * and at most a minute.
    */
   readonly slack?: Duration;
+  /** Returns the ID of a session's user, or undefined if nobody has logged in. `destroyUser` needs it. */
+  userOf?(session: Stored): unknown;
 }
 
 type Callback<T = void> = (error: Error | null, result?: T) => void;
@@ -48,7 +50,7 @@ interface SessionClasses {
   readonly cookiePrototype: object;
 }
 
-export class RingcacheSessionStore extends EventEmitter {
+export class RingcacheSessionStore<Stored = Record<string, unknown>> extends EventEmitter {
   /** Set by express-session: gives the request a new, empty session. */
   declare generate?: (request: object) => void;
   readonly #sessions: Sessions;
@@ -58,7 +60,7 @@ export class RingcacheSessionStore extends EventEmitter {
   #classes: SessionClasses | undefined;
 
   /** The application closes the cache. Throws OPTION_INVALID. */
-  constructor(cache: Cache<never> | Cache, options: SessionStoreOptions = {}) {
+  constructor(cache: Cache<never> | Cache, options: SessionStoreOptions<Stored> = {}) {
     super();
     if (!(sessionBackendMethod in Object(cache))) {
       throw new RingcacheError(
@@ -68,16 +70,23 @@ export class RingcacheSessionStore extends EventEmitter {
     }
     requireOptions(
       options,
-      ["namespace", "ttl", "evict", "slack"],
+      ["namespace", "ttl", "evict", "slack", "userOf"],
       "RingcacheSessionStore",
       '{ ttl: "30m" }',
     );
-    const { namespace = "session", ttl = "1d", evict = false, slack } = options;
+    const {
+      namespace = "session",
+      ttl = "1d",
+      evict = false,
+      slack,
+      userOf,
+    } = options as SessionStoreOptions<object>;
+    if (userOf !== undefined) requireFunction(userOf, "userOf");
     const renewals = new Renewals(
       requireDuration(ttl, "ttl", { minMs: 1 }),
       slack === undefined ? undefined : requireDuration(slack, "slack"),
     );
-    this.#sessions = new Sessions(cache as Cache, namespace, renewals, evict);
+    this.#sessions = new Sessions(cache as Cache, namespace, renewals, evict, userOf);
   }
 
   get<Data>(id: string, callback: Callback<Data | null>): void {
@@ -133,6 +142,14 @@ export class RingcacheSessionStore extends EventEmitter {
     });
   }
 
+  /**
+   * Removes all sessions for which `userOf` returns this ID, without a scan. Requests that are still running, in any process,
+   * can't save them again. Rejects with OPTION_INVALID if the store has no `userOf`.
+   */
+  destroyUser(user: string | number | bigint): Promise<void> {
+    return this.#sessions.deleteOfUser(user);
+  }
+
   /** All sessions, by id. */
   all<Data>(callback: Callback<Record<string, Data>>): void {
     settle(this.#sessions.all() as Promise<Record<string, Data>>, callback);
@@ -146,7 +163,7 @@ export class RingcacheSessionStore extends EventEmitter {
   }
 
   clear(callback?: Callback): void {
-    settle(this.#sessions.entries.clear({ all: true }), callback);
+    settle(this.#sessions.clear(), callback);
   }
 
   /** Called by express-session. */

@@ -11,6 +11,7 @@ import { RingcacheError } from "../base/errors.ts";
 import type { Cache } from "../library/cache.ts";
 import { settledBatch } from "../library/encoding/results.ts";
 import { plainJsonSerializer } from "../library/encoding/serializers.ts";
+import { adapterOptions } from "../library/namespaces.ts";
 import { exactly } from "../library/options/entry-options.ts";
 import { KeyRange } from "./shared/key-range.ts";
 import { type AdapterOptions, LazyCache } from "./shared/lazy-cache.ts";
@@ -62,7 +63,11 @@ export default function ringcacheDriver(options: RingcacheDriverOptions = {}): R
       [...mounts].flatMap((mount) => (mount.startsWith(`${name}:`) ? mount.slice(name.length + 1) : [])),
     );
   const withCache = async <T>(call: (cache: Cache<Uint8Array>) => Promise<T>): Promise<T> => {
-    const cache = (await lazy.open()).namespace<Uint8Array>(name, { serializer: "bytes", failFast: true });
+    const cache = (await lazy.open()).namespace<Uint8Array>(name, {
+      serializer: "bytes",
+      failFast: true,
+      ...adapterOptions({}),
+    });
     return await call(cache).catch(throwJoinFailure);
   };
   const setItemRaw: RingcacheDriver["setItemRaw"] = (key, value, given) => {

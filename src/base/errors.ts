@@ -133,6 +133,15 @@ export const errorTable = {
     status: 504,
     meaning: "The factory took longer than `hardTimeout`, or a backed cache's `load` longer than 10 s.",
   },
+  LOCK_HELD: {
+    status: 409,
+    meaning: "`withLock` did not run its work, because another caller still held the lock after `wait`.",
+  },
+  LOCK_LOST: {
+    status: 409,
+    meaning:
+      "`withLock` could not keep its lock. The work may have stopped early, or have overlapped that of the next holder.",
+  },
   SAVE_FAILED: {
     status: 503,
     meaning:

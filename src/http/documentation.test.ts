@@ -15,7 +15,7 @@ const measures: Measures = {
   ...{ entries: 0, replicaEntries: 0, memoryBytes: 0, memoryMaxBytes: 0, evicted: 0, executed: 0 },
   ...{ incarnation: "a", atMs: 0, hits: 0, misses: 0, coordination: "connected", warnings: [] },
   operations: new OperationCounters(new ManualRuntime()).read(),
-  namespaces: [{ ...new NamespaceCounts("users"), hits: 1 }],
+  namespaces: [{ ...new NamespaceCounts("users").reading(), hits: 1 }],
   hotKeys: [{ key: "user:1", operationsPerSecond: 100 }],
   disk: {
     ...{

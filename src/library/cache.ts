@@ -12,7 +12,7 @@ import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
 import type { StatusReport } from "../reports/report.ts";
 import { BackedCache, backedCacheMethod } from "./backed/backed-cache.ts";
 import type { BackedCacheOptions } from "./backed/options.ts";
-import { increment, type RateLimit, type RateLimitOptions, rateLimit } from "./counters.ts";
+import { increment } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
 import type { Results } from "./encoding/results.ts";
 import {
@@ -27,11 +27,11 @@ import {
 import { type ClearOptions, clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
 import { type IterationOptions, iterateEntries, iterateKeys } from "./iteration.ts";
 import { LimitCounters, limitCountersMethod } from "./limit-counters.ts";
-import type { FactoryContext } from "./loads/factory-call.ts";
+import type { Factory, FactoryContext } from "./loads/factory-call.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
-import type { Factory } from "./loads/key-load.ts";
 import { getOrSetMany, type ManyContext, type ManyFactory, type Pairs } from "./loads/loading-many.ts";
 import { type Lease, type LockOptions, lock } from "./locks.ts";
+import { type Memoized, type MemoizeOptions, memoize } from "./memoize.ts";
 import { type NamespaceOptions, namespaceScopeOf } from "./namespaces.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
@@ -46,6 +46,13 @@ import {
   scopeIdOf,
   signalKeyOf,
 } from "./query-backend.ts";
+import {
+  peekRateLimit,
+  type RateLimit,
+  type RateLimitOptions,
+  rateLimit,
+  resetRateLimit,
+} from "./rate-limiting.ts";
 import type { Host } from "./requests/host.ts";
 import { deleteMany, getMany, setMany } from "./requests/many.ts";
 import { exists, read } from "./requests/reading.ts";
@@ -53,6 +60,7 @@ import { Scope, type ScopeOptions } from "./requests/scope.ts";
 import { SessionBackend, sessionBackendMethod } from "./session-backend.ts";
 import { Updates } from "./updates/updates.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
+import { type LockContext, type WithLockOptions, withLock } from "./with-lock.ts";
 
 /** The result type of a load: `V` for a typed cache, and the factory's result type `T` for an untyped one. */
 export type Inferred<V, T> = V & (unknown extends V ? T : unknown);
@@ -221,7 +229,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Returns the value. On a miss, runs `factory` and stores its result. Only one caller in the cluster runs the
    * factory; the others wait or get a stale value. The result isn't stored if the key was written or invalidated
    * during the load. Throws FACTORY_FAILED and FACTORY_TIMEOUT unless there is a stale value. `signal` and `timeout`
-   * end only this caller's wait. If the cache is unreachable, `factory` runs without it.
+   * end only this caller's wait. If another process's factory fails or outlasts `timeout`, this process runs its own. If the
+   * cache is unreachable, `factory` runs without it.
    *
    * @example
    * await cache.getOrSet("user:1", async () => "Alice", { ttl: "10m" }); // "Alice"
@@ -279,6 +288,23 @@ export class Cache<V = unknown> implements AsyncDisposable {
     options: LoadOptions = {},
   ): Promise<Results<V>> {
     return this.#keptAlive(getOrSetMany(this.#scope, keys, factory, options));
+  }
+
+  /**
+   * Returns a function that caches the results of `fn` as `getOrSet` does, under keys that it derives from the arguments.
+   * `fn` is called without `this`, and `rethrow` defaults to true. Throws OPTION_INVALID. A call rejects with KEY_INVALID if an argument
+   * isn't data, such as a function.
+   *
+   * @example
+   * const double = cache.memoize(async (n) => 2 * n, { name: "double", ttl: "10m" });
+   * await double(21); // 42
+   * await double.invalidate(21); // true
+   */
+  memoize<F extends (...args: never[]) => unknown>(
+    fn: F,
+    options: MemoizeOptions<Parameters<F>>,
+  ): Memoized<Parameters<F>, Awaited<ReturnType<F>>> {
+    return memoize(this as Cache, fn as (...args: Parameters<F>) => Awaited<ReturnType<F>>, options);
   }
 
   /**
@@ -387,7 +413,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Counts a call against a fixed window, in one round trip, or with `tolerance` mostly in none. Each window
+   * Counts a call against a fixed window, in one round trip, or with `tolerance` mostly in none. A denied call isn't counted. Each window
    * length and `name`, or `limit` without a name, has its own counter. Counters have their own share of memory, an eighth of `maxMemory`, within
    * which nothing evicts them. Throws OPTION_INVALID.
    *
@@ -396,6 +422,29 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   rateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
     return rateLimit(this.#scope, key, options);
+  }
+
+  /**
+   * Returns the state of a limit without counting a call. `allowed` says whether a call with these options would be allowed now.
+   *
+   * @example
+   * (await cache.peekRateLimit("alice", { name: "login", limit: 5, window: "15m" })).remaining; // 5
+   */
+  peekRateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
+    return this.#keptAlive(peekRateLimit(this.#scope, key, options));
+  }
+
+  /**
+   * Ends the key's window of the limit that these options identify, so that its next call starts a new one.
+   *
+   * @example
+   * const login = { name: "login", limit: 5, window: "15m" };
+   * await cache.rateLimit("alice", login);
+   * await cache.resetRateLimit("alice", login);
+   * (await cache.peekRateLimit("alice", login)).remaining; // 5
+   */
+  resetRateLimit(key: string, options: RateLimitOptions): Promise<void> {
+    return this.#keptAlive(resetRateLimit(this.#scope, key, options));
   }
 
   /**
@@ -541,6 +590,21 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   watch(options: WatchOptions = {}): AsyncIterableIterator<Change> {
     return watch(this.#scope, options);
+  }
+
+  /**
+   * Runs `work` while it holds the lock, and returns its result. It renews the lock meanwhile, and releases it however the work
+   * ends. Throws LOCK_HELD if another caller still holds it after `wait`, and LOCK_LOST if it couldn't be kept.
+   *
+   * @example
+   * await cache.withLock("invoices", async ({ token }) => token.length, { wait: "5s" }); // 25
+   */
+  withLock<T>(
+    name: string,
+    work: (context: LockContext) => T | PromiseLike<T>,
+    options?: WithLockOptions,
+  ): Promise<T> {
+    return this.#keptAlive(withLock(this.#scope, name, work, options));
   }
 
   /**

@@ -5,7 +5,14 @@ import { described } from "../config/options.ts";
 import { valueSizeBytesMax } from "../engine/keyspace/limits.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
 import { isFailure, type Result, wrongTypeError } from "../engine/keyspace/result.ts";
-import { copyOfFound, type Found, foundOf, type Put, storedOf } from "../engine/operations/types/entries.ts";
+import {
+  copyOfFound,
+  FindFlag,
+  type Found,
+  foundOf,
+  type Put,
+  storedOf,
+} from "../engine/operations/types/entries.ts";
 import { Flag } from "../storage/extension.ts";
 import type { Span } from "../storage/span.ts";
 import { jsonSerializer, structuredSerializer } from "./encoding/serializers.ts";
@@ -130,11 +137,13 @@ export async function pull<V>(scope: Scope<V>, name: string, call?: CallOptions)
   const key = scope.key(name);
   // The delete removes a stale value and voids a running load. The guard keeps it from removing a collection.
   const ifAbsent = operation(Code.guard, [key], { versions: [0] });
-  const request = atomicBatchOf([ofKey(Code.getDelete, key), ifAbsent, ofKey(Code.delete, key)]);
+  const metadata = operation(Code.find, [key], { flags: FindFlag.withoutValue });
+  const request = atomicBatchOf([metadata, ofKey(Code.getDelete, key), ifAbsent, ofKey(Code.delete, key)]);
   const decoded = (results: Result): V | undefined => {
-    const [value] = results as readonly [Result];
+    const [found, value] = results as readonly [Result, Result];
     if (isFailure(value)) throw wrongTypeError();
-    return scope.counts.read(value === null ? undefined : scope.codec.decode(value as Span, name));
+    const isMissing = value === null || scope.foundOf(found) === undefined;
+    return scope.counts.read(isMissing ? undefined : scope.codec.decode(value as Span, name));
   };
   return await scope.execute(request, decoded, call);
 }

@@ -5,9 +5,10 @@
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
 import { described, requireOptions } from "../config/options.ts";
-import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../engine/keyspace/operation.ts";
 import type { Result } from "../engine/keyspace/result.ts";
 import { scanOf } from "../engine/operations/databases.ts";
+import { FindFlag } from "../engine/operations/types/entries.ts";
 import { cursorEnd } from "../storage/key-index.ts";
 import { Span } from "../storage/span.ts";
 import { find } from "./entries.ts";
@@ -110,17 +111,30 @@ async function readValues<V>(
   keys: readonly Buffer[],
   call: CallOptions,
 ): Promise<(V | undefined)[]> {
-  const decoded = (result: Result, i = 0): V | undefined =>
-    result instanceof Span ? scope.codec.decode(result, keys[i]!.toString("utf8")) : undefined;
+  const { codec } = scope;
+  // The metadata tells the entry's version.
+  const readsOf = (key: Buffer): Operation[] => [
+    operation(Code.find, [key], { flags: FindFlag.withoutValue }),
+    ofKey(Code.get, key),
+  ];
+  const decoded = (results: readonly Result[]): (V | undefined)[] =>
+    keys.slice(0, results.length >> 1).map((key, i) => {
+      const value = results[2 * i + 1];
+      const isPresent = value instanceof Span && scope.foundOf(results[2 * i]!) !== undefined;
+      return isPresent ? codec.decode(value, key.toString("utf8")) : undefined;
+    });
   const limit = operation(Code.limit, [], { sizeBytes: pageBytes });
-  const reads = keys.map((key) => ofKey(Code.get, key));
   const values = await scope.execute(
-    atomicBatchOf([limit, ...reads], partition),
-    (results) => (results as readonly Result[]).slice(1).map(decoded),
+    atomicBatchOf([limit, ...keys.flatMap(readsOf)], partition),
+    (results) => decoded((results as readonly Result[]).slice(1)),
     call,
   );
   if (values.length > 0) return values;
-  return [await scope.execute(reads[0]!, decoded, call)];
+  return await scope.execute(
+    atomicBatchOf(readsOf(keys[0]!)),
+    (results) => decoded(results as readonly Result[]),
+    call,
+  );
 }
 
 /** A glob pattern for the keys that start with `prefix`. See `input/glob.ts`. */

@@ -1,21 +1,16 @@
 /** The internal counter operations that a cache provides to `ringcache/rate-limit`. */
 import { fromNow } from "../engine/keyspace/expiry.ts";
-import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
-import { isFailure, type Result } from "../engine/keyspace/result.ts";
+import { atomicBatchOf, Code, operation } from "../engine/keyspace/operation.ts";
+import type { Result } from "../engine/keyspace/result.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
-import type { Span } from "../storage/span.ts";
-import { countCall, counterNamespaceOf, sumOf } from "./counters.ts";
+import type { LimitCounts } from "../telemetry/metrics/namespaces.ts";
+import { sumOf } from "./counters.ts";
+import { type Count, countCall, counterNamespaceOf, readCount } from "./rate-limiting.ts";
 import type { Rule } from "./rate-limits/local-window.ts";
 import { Scope, separator } from "./requests/scope.ts";
 
 /** Names the `Cache` method that returns {@link LimitCounters}. Shared by all copies of this package. */
 export const limitCountersMethod: unique symbol = Symbol.for("ringcache.limitCounters");
-
-export interface Count {
-  readonly calls: number;
-  /** The time until the window ends. */
-  readonly ttlMs: number;
-}
 
 const minusOne = Buffer.from("-1");
 /** An expiry time in 1970, which removes the entry. */
@@ -27,11 +22,13 @@ const windowMsMax = 1e14;
 export class LimitCounters {
   readonly namespace: string;
   readonly #scope: Scope<unknown>;
+  readonly #counts: LimitCounts;
 
   /** `windowMs` is 0 if it varies between calls. */
   constructor(scope: Scope<unknown>, name: string, windowMs: number) {
     const { host, codec, prefix, namespace } = scope;
     this.namespace = counterNamespaceOf(windowMs, name);
+    this.#counts = host.handle.namespaces.limit(name);
     this.#scope = new Scope(host, {
       codec,
       namespace,
@@ -44,31 +41,23 @@ export class LimitCounters {
     return this.#scope.prefix;
   }
 
-  /** In a window of 0, every call is the first. */
-  async increment(subject: string, wantedMs: number, { limit, tolerance }: Rule): Promise<Count> {
+  /** In a window of 0, every call is the first. Denied calls count too, because the limiters compare the count themselves. */
+  async increment(subject: string, wantedMs: number, rule: Rule): Promise<Count> {
     if (wantedMs === 0) return { calls: 1, ttlMs: 0 };
     const windowMs = Math.min(wantedMs, windowMsMax);
     const scope = this.#scope;
-    const { sum, resetAt } = await countCall(scope, subject, windowMs, {
-      limit,
-      tolerance,
-      window: `${windowMs}ms`,
-    });
+    const { sum, resetAt } = await countCall(scope, subject, windowMs, rule);
+    const calls = sumOf(subject, sum);
+    if (!Number.isNaN(rule.limit)) this.#counts.add(calls <= rule.limit);
     return {
-      calls: sumOf(subject, sum),
+      calls,
       ttlMs: Math.max(Math.floor(resetAt - scope.host.runtime.wallMs()), 0),
     };
   }
 
   /** Reads the owner's count, which excludes unreported calls. Undefined if no window is open. */
   read(subject: string): Promise<Count | undefined> {
-    const key = this.#scope.key(subject);
-    return this.#scope.execute(atomicBatchOf([ofKey(Code.get, key), ofKey(Code.expiry, key)]), (results) => {
-      const [value, ttlMs] = results as readonly [Result, number];
-      if (value === null) return undefined;
-      const sum = isFailure(value) ? value : Number((value as Span).buffer.toString());
-      return { calls: sumOf(subject, sum), ttlMs: Math.max(ttlMs, 0) };
-    });
+    return readCount(this.#scope, subject);
   }
 
   /** Subtracts 1, and atomically removes a counter that was missing or 0. A retry loop would starve on a busy key. */
@@ -86,6 +75,12 @@ export class LimitCounters {
     const key = this.#scope.key(subject);
     const expire = operation(Code.expire, [key], { expiry: fromNow(ttlMs), flags: ExpireFlag.ifLater });
     return this.#scope.execute(expire, () => {});
+  }
+
+  /** Ends the window `ttlMs` from now. */
+  endIn(subject: string, ttlMs: number): Promise<void> {
+    const expiry = fromNow(Math.min(ttlMs, windowMsMax));
+    return this.#scope.execute(operation(Code.expire, [this.#scope.key(subject)], { expiry }), () => {});
   }
 
   async reset(subject: string): Promise<void> {

@@ -1,5 +1,6 @@
 /** Distributed locks with a TTL and a fencing token, by which the protected resource can reject a former holder. */
 
+import { backoff } from "../base/backoff.ts";
 import type { RingcacheError } from "../base/errors.ts";
 import { sleep } from "../base/runtime.ts";
 import { type Duration, requireDuration } from "../config/durations.ts";
@@ -26,6 +27,7 @@ import { find } from "./entries.ts";
 import { type CallOptions, callOptionNames, throwIfAborted } from "./options/calls.ts";
 import { isLock, lockConflict, lockPrefix } from "./requests/reserved-keys.ts";
 import type { Scope } from "./requests/scope.ts";
+import { send } from "./requests/send.ts";
 
 export interface LockOptions extends CallOptions {
   /** Time after which the lock expires unless it is renewed. */
@@ -34,12 +36,23 @@ export interface LockOptions extends CallOptions {
   readonly wait?: Duration;
 }
 
-const lockOptionNames = ["ttl", "wait", ...callOptionNames];
+/** One caller's claim to a lock. */
+interface Claim {
+  readonly scope: Scope<unknown>;
+  readonly key: Buffer;
+  readonly holder: Buffer;
+  readonly ttlMs: number;
+}
+
+export const lockOptionNames: readonly string[] = ["ttl", "wait", ...callOptionNames];
 const holderBytes = 16;
 /** A waiter retries at least this often, because the owner that would notify it of a release may fail. */
 const waitMsMax = 2_000;
 /** The delay before the next attempt if waiting at the owner fails. */
 const pauseMs = 100;
+const releaseDelayMs = backoff({ firstMs: pauseMs, maxMs: waitMsMax });
+/** An expiry time in 1970, which removes the entry. */
+const longAgo = 1;
 
 /** See `Cache.lock`. */
 export async function lock(
@@ -50,27 +63,70 @@ export async function lock(
   requireOptions(options, lockOptionNames, "lock", '{ ttl: "30s" }');
   const ttlMs = requireDuration(options.ttl, "ttl", { minMs: 1 });
   const waitMs = options.wait === undefined ? 0 : requireDuration(options.wait, "wait");
-  const { runtime } = scope.host;
   const key = scope.key(lockPrefix + (typeof name === "number" ? name : requireKey(name)));
+  const { runtime } = scope.host;
+  const startMs = runtime.monotonicMs();
+  let lease: Lease | undefined;
+  try {
+    lease = await acquire(scope, key, ttlMs, startMs + waitMs, options);
+    return lease;
+  } finally {
+    (lease === undefined ? scope.counts.missedLocks : scope.counts.acquiredLocks).add(
+      runtime.monotonicMs() - startMs,
+    );
+  }
+}
+
+async function acquire(
+  scope: Scope<unknown>,
+  key: Buffer,
+  ttlMs: number,
+  untilMs: number,
+  call: CallOptions,
+): Promise<Lease | undefined> {
+  const { runtime } = scope.host;
   // The holder ID is JSON text, so that it is readable through the other APIs.
-  const holder = Buffer.from(`"${runtime.randomBytes(holderBytes).toString("hex")}"`);
-  const untilMs = runtime.monotonicMs() + waitMs;
+  const claim = {
+    scope,
+    key,
+    ttlMs,
+    holder: Buffer.from(`"${runtime.randomBytes(holderBytes).toString("hex")}"`),
+  };
   while (true) {
-    throwIfAborted(options.signal);
+    throwIfAborted(call.signal);
+    const sentAtMs = runtime.monotonicMs();
     const request = atomicBatchOf([
-      putOf(key, holder, lockPutOf(ttlMs, "absent")),
+      putOf(key, claim.holder, lockPutOf(ttlMs, "absent")),
       operation(Code.find, [key], { flags: FindFlag.withoutValue }),
     ]);
-    const taken = await scope.executeUnchecked(request, takenOf, options).catch((error: RingcacheError) => {
+    const taken = await scope.executeUnchecked(request, takenOf, call).catch((error: RingcacheError) => {
       // After an abort or a timeout, the lock may have been taken for a caller that has no lease.
-      if (error.outcome === "unknown")
-        new Lease(scope, key, holder, { since: 0, lsn: 0 }, ttlMs).release().catch(() => {});
+      if (error.outcome === "unknown") void releaseEventually(claim);
       throw error;
     });
-    if (taken.stored) return new Lease(scope, key, holder, taken, ttlMs);
+    if (taken.stored) return new Lease(claim, taken, sentAtMs);
     const leftMs = untilMs - runtime.monotonicMs();
     if (leftMs <= 0) return undefined;
-    await waitForRelease(scope, key, Math.min(leftMs, waitMsMax), options);
+    await waitForRelease(scope, key, Math.min(leftMs, waitMsMax), call);
+  }
+}
+
+/**
+ * Removes the lock if this holder has it, and repeats that until the owner answers or the lock must have expired. It is one
+ * operation, so that the process's next attempt on the key is executed after it. Never rejects.
+ */
+async function releaseEventually({ scope, key, holder, ttlMs }: Claim): Promise<void> {
+  const { host } = scope;
+  const { runtime } = host;
+  const request = operation(Code.compareAndSet, [key], { expiry: longAgo, value: holder, expected: holder });
+  const untilMs = runtime.monotonicMs() + host.handle.requestDeadlineMs + ttlMs;
+  for (let retries = 0; runtime.monotonicMs() < untilMs; retries++) {
+    try {
+      return await send(host, request, () => {});
+    } catch {
+      if (host.isClosing) return;
+      await sleep(runtime, releaseDelayMs(retries));
+    }
   }
 }
 
@@ -108,19 +164,19 @@ export class Lease implements AsyncDisposable {
    * coordination store. The protected resource can reject lower tokens.
    */
   readonly token: string;
-  readonly #scope: Scope<unknown>;
-  readonly #key: Buffer;
-  readonly #holder: Buffer;
-  readonly #ttlMs: number;
+  /** @internal When the last successful acquisition or renewal was sent, on the monotonic clock. */
+  confirmedAtMs: number;
+  readonly #claim: Claim;
   #version: Version;
+  /** The longest TTL that the lock may have. */
+  #ttlMsMax: number;
 
   /** @internal Use `cache.lock()`. */
-  constructor(scope: Scope<unknown>, key: Buffer, holder: Buffer, version: Version, ttlMs: number) {
-    this.#scope = scope;
-    this.#key = key;
-    this.#holder = holder;
+  constructor(claim: Claim, version: Version, sentAtMs: number) {
+    this.#claim = claim;
     this.#version = version;
-    this.#ttlMs = ttlMs;
+    this.#ttlMsMax = claim.ttlMs;
+    this.confirmedAtMs = sentAtMs;
     this.token = versionText(version);
   }
 
@@ -129,21 +185,34 @@ export class Lease implements AsyncDisposable {
    * may have a new holder.
    */
   async renew(ttl?: Duration): Promise<boolean> {
-    const ttlMs = ttl === undefined ? this.#ttlMs : requireDuration(ttl, "ttl", { minMs: 1 });
+    const { scope, key, holder } = this.#claim;
+    const ttlMs = ttl === undefined ? this.#claim.ttlMs : requireDuration(ttl, "ttl", { minMs: 1 });
+    this.#ttlMsMax = Math.max(this.#ttlMsMax, ttlMs);
     return await this.#attemptAsHolder(async () => {
       const { since, lsn } = this.#version;
-      const request = putOf(this.#key, this.#holder, lockPutOf(ttlMs, { since, lsn }));
-      const renewed = await this.#scope.executeUnchecked(request, storedOf);
-      if (renewed.stored) this.#version = renewed;
-      return renewed.stored;
+      const sentAtMs = scope.host.runtime.monotonicMs();
+      const renewed = await scope.executeUnchecked(
+        putOf(key, holder, lockPutOf(ttlMs, { since, lsn })),
+        storedOf,
+      );
+      if (!renewed.stored) return false;
+      this.#version = renewed;
+      this.confirmedAtMs = sentAtMs;
+      return true;
     });
   }
 
-  /** Releases the lock. Returns false if it was no longer held. */
+  /** Releases the lock. Returns false if it was no longer held. If it rejects, the release is repeated in the background. */
   async release(): Promise<boolean> {
-    return await this.#attemptAsHolder(() =>
-      this.#scope.executeUnchecked(removalOf(this.#key, this.#version), wasRemoved),
-    );
+    const { scope, key } = this.#claim;
+    try {
+      return await this.#attemptAsHolder(() =>
+        scope.executeUnchecked(removalOf(key, this.#version), wasRemoved),
+      );
+    } catch (error) {
+      void releaseEventually({ ...this.#claim, ttlMs: this.#ttlMsMax });
+      throw error;
+    }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -156,8 +225,8 @@ export class Lease implements AsyncDisposable {
    */
   async #attemptAsHolder(attempt: () => Promise<boolean>): Promise<boolean> {
     if (await attempt()) return true;
-    const found = await find(this.#scope, this.#key);
-    if (found === undefined || found.isStale || !found.value.equals(this.#holder)) return false;
+    const found = await find(this.#claim.scope, this.#claim.key);
+    if (found === undefined || found.isStale || !found.value.equals(this.#claim.holder)) return false;
     this.#version = found.version;
     return await attempt();
   }

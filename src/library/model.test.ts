@@ -150,8 +150,13 @@ const methods: Record<string, (users: Cache<number>, model: Model, step: Step) =
     return [stored, isAbsent];
   },
   getOrSet: async (users, model, step) => {
-    const there = model.live(step.key)?.value;
-    if (there === undefined) model.store(step.key, step.by, step);
+    const previous = model.live(step.key) ?? model.stale(step.key);
+    const lacksTag = previous !== undefined && step.tags.some((tag) => !previous.tags.includes(tag));
+    const there = lacksTag ? undefined : model.peek(step.key)?.value;
+    // It is unspecified how long an entry is kept after a tag has made it stale, and so whether it passes its tags on.
+    if (model.peek(step.key) === undefined && previous === undefined) await users.delete(step.key);
+    const tags = [...new Set([...step.tags, ...(lacksTag ? previous.tags : [])])];
+    if (there === undefined) model.store(step.key, step.by, { ...step, tags });
     return [await users.getOrSet(step.key, () => step.by, optionsOf(step)), there ?? step.by];
   },
   compareAndSet: async (users, model, step) => {

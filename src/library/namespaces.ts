@@ -2,6 +2,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { ownString } from "../base/own-string.ts";
 import { described, requireBoolean, requireOptions, withDefaults } from "../config/options.ts";
+import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { overDefaults } from "./options/entry-options.ts";
@@ -16,7 +17,7 @@ import {
 
 export interface NamespaceOptions<V> extends CodecOptions<V>, NamespacePolicy {
   /**
-   * Defaults that are merged over those of the parent cache. The serializer and compression are also inherited unless
+   * Defaults that are merged over those of the parent cache. The serializer, compression and version are also inherited unless
    * set.
    */
   readonly defaults?: DefaultOptions;
@@ -26,7 +27,7 @@ export interface NamespaceOptions<V> extends CodecOptions<V>, NamespacePolicy {
 const adapterOption: unique symbol = Symbol.for("ringcache.adapterOption");
 
 interface AdapterSettings extends AdapterPolicy {
-  /** The application's `defaults` don't apply, not even their tags. */
+  /** The application's `defaults` don't apply, not even their tags, and neither does its `version`. */
   readonly ignoresDefaults?: boolean;
 }
 
@@ -66,18 +67,33 @@ export function namespaceScopeOf<V>(
   requireOptions(options, namespaceOptionNames, "namespace", '{ defaults: { ttl: "10m" } }');
   const { defaults, serializer, compress } = options;
   if (defaults !== undefined) checkDefaults(defaults, scope.host.runtime);
-  const { ignoresDefaults, ...adapterPolicy } =
-    (options as { [adapterOption]?: AdapterSettings })[adapterOption] ?? {};
+  const adapter = (options as { [adapterOption]?: AdapterSettings })[adapterOption];
+  const { ignoresDefaults, ...adapterPolicy } = adapter ?? {};
+  const version = ignoresDefaults === true ? 0 : options.version;
   const inherited = ignoresDefaults === true ? undefined : scope.defaults;
   const prefix = ownString(scope.prefix + name + separator);
   const { sessionPrefixes } = scope.host;
   if (adapterPolicy.holdsSessions === true && !sessionPrefixes.includes(prefix)) sessionPrefixes.push(prefix);
   return {
     codec: new Codec(
-      withDefaults(scope.codec.options as CodecOptions<V>, { serializer, compress } as CodecOptions<V>),
+      withDefaults(
+        scope.codec.options as CodecOptions<V>,
+        { serializer, compress, version } as CodecOptions<V>,
+      ),
     ),
     policy: { ...scope.policy, ...policyOf(options), ...adapterPolicy },
     defaults: defaults === undefined ? inherited : overDefaults(inherited, defaults),
     prefix,
+    counts: countsOf(scope, name, adapter !== undefined),
   };
+}
+
+/** A nested namespace is counted under its root, so that one namespace per tenant doesn't use up the labels. */
+function countsOf(
+  { host, prefix, counts }: Scope<unknown>,
+  name: string,
+  isAdapter: boolean,
+): NamespaceCounts {
+  if (isAdapter) return host.handle.namespaces.builtIn(name);
+  return prefix === "" ? host.handle.namespaces.of(name) : counts;
 }

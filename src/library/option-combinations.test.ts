@@ -28,13 +28,17 @@ test("a refreshed entry has the tags and lifetime that the model gives it", asyn
   const root = await createTestCache<string>({ defaults });
   onTestFinished(() => root.close());
   const property = fc.property(scenario, async (given) => {
-    const { outer, inner, call, factory, previousTags, isUnmodified, forceFresh } = given;
+    const { outer, inner, call, factory, previousTags, forceFresh } = given;
+    const oldTags = [...(outer.tags ?? []), ...(inner.tags ?? []), ...previousTags];
+    const lacksTag = call.tags?.some((tag) => !oldTags.includes(tag)) ?? false;
+    const isUnmodified = given.isUnmodified && !lacksTag;
     const cache = root.namespace("outer", { defaults: outer }).namespace("inner", { defaults: inner });
     await cache.set("k", "old", { ttl: 1, jitter: 0, stale: 10, tags: previousTags });
     if (!forceFresh) root.advance(1);
     const load = (context: FactoryContext<string>): string => {
       if (factory.ttl !== undefined) context.ttl(factory.ttl);
       context.tags(...(factory.tags ?? []));
+      expect(context.stale?.value).toBe(lacksTag ? undefined : "old");
       return isUnmodified ? context.notModified() : "new";
     };
     if (given.isBatch)
@@ -44,7 +48,7 @@ test("a refreshed entry has the tags and lifetime that the model gives it", asyn
     const model = { ...defaults, ...outer, ...inner, ...call };
     const allTags = new Set([
       ...[defaults, outer, inner, call, factory].flatMap(({ tags = [] }) => tags),
-      ...(isUnmodified ? previousTags : []),
+      ...(isUnmodified || lacksTag ? previousTags : []),
     ]);
     if (factory.ttl === 0) return void expect(await cache.entry("k")).toBeUndefined();
     const seconds = factory.ttl ?? model.ttl;

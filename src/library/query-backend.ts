@@ -4,8 +4,9 @@ import { keptAlive } from "../base/runtime.ts";
 import { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import { Codec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
+import type { Factory } from "./loads/factory-call.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
-import { type Factory, load } from "./loads/key-load.ts";
+import { load } from "./loads/key-load.ts";
 import type { LoadOptions } from "./options/load-options.ts";
 import type { Host } from "./requests/host.ts";
 import { readRecord } from "./requests/reading.ts";
@@ -41,12 +42,13 @@ export function requireCurrentCaller(level = 0): void {
 
 /** Equal for caches that store results alike. A hot reload creates a new serializer, which has the same code. */
 export function scopeIdOf({ prefix, defaults, policy, codec }: Scope<unknown>): string {
-  const { serializer, compressAboveBytes } = codec;
+  const { serializer, compressAboveBytes, version } = codec;
   return JSON.stringify([
     prefix,
     defaults,
     policy,
     compressAboveBytes,
+    version.text,
     `${serializer.encode}${serializer.decode}`,
   ]);
 }
@@ -78,6 +80,7 @@ export class QueryResults {
     const namespace = `${prefix}queries`;
     this.#scope = new Scope(host, {
       namespace,
+      counts: host.handle.namespaces.builtIn("queries"),
       prefix: namespace + separator + sourceId + separator,
       codec: isBuiltIn(codec.serializer) ? new Codec({ ...codec.options, serializer: "structured" }) : codec,
       defaults: defaults && { ...defaults, stale: 0 },
@@ -87,9 +90,9 @@ export class QueryResults {
     this.serializer = this.#scope.codec.serializer;
   }
 
-  /** The number of tags that every result gets from the cache's `defaults`. */
+  /** The number of tags that every result gets from the cache's `defaults` and `version`. */
   get defaultTagCount(): number {
-    return this.#scope.defaults?.tags?.length ?? 0;
+    return this.#scope.requiredTags(this.#scope.defaults?.tags).length;
   }
 
   /** The monotonic start time of the innermost factory that encloses the current call, if any. */

@@ -37,6 +37,10 @@ export class SessionBackend {
     this.#scope = scope;
   }
 
+  get prefix(): string {
+    return this.#scope.prefix;
+  }
+
   read(key: string): Read<EntryRecord> {
     return readRecord(this.#scope, key);
   }

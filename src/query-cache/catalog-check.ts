@@ -1,5 +1,5 @@
 /** Tells the other processes when the catalog was last seen unchanged, so that one check serves all of them. */
-import { unrestorableTag } from "../engine/keyspace/unrestorable-tag.ts";
+import { unrestorableTag } from "../engine/keyspace/reserved-tags.ts";
 import type { Cache } from "../library/cache.ts";
 import type { QueryBackend } from "../library/query-backend.ts";
 import type { LogReading } from "./change-log.ts";

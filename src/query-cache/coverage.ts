@@ -1,6 +1,6 @@
 /** Matches the option `tables` with the catalog: which reads can be cached, and with which tags. */
 import type { RingcacheError } from "../base/errors.ts";
-import { unrestorableTag } from "../engine/keyspace/unrestorable-tag.ts";
+import { unrestorableTag } from "../engine/keyspace/reserved-tags.ts";
 import type { CatalogColumn, CatalogTable } from "./catalog-sql.ts";
 import { hashesOf, type Normalize, normalizerOf } from "./column-values.ts";
 import type { Read } from "./reads.ts";

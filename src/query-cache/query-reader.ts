@@ -1,8 +1,7 @@
 /** Executes `QueryCache.getOrSet`: through the cache if no change can have been missed, and otherwise without it. */
 import type { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime } from "../base/runtime.ts";
-import type { FactoryCall, FactoryContext } from "../library/loads/factory-call.ts";
-import type { Factory } from "../library/loads/key-load.ts";
+import type { Factory, FactoryCall, FactoryContext } from "../library/loads/factory-call.ts";
 import { timeoutMsOf, unlessAborted } from "../library/options/calls.ts";
 import type { LoadOptions } from "../library/options/load-options.ts";
 import type { QueryBackend, QueryResults } from "../library/query-backend.ts";

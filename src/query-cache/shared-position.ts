@@ -1,5 +1,5 @@
 /** The position of the results in the cluster, which all processes advance together. */
-import { unrestorableTag } from "../engine/keyspace/unrestorable-tag.ts";
+import { unrestorableTag } from "../engine/keyspace/reserved-tags.ts";
 import type { Cache } from "../library/cache.ts";
 import type { QueryBackend } from "../library/query-backend.ts";
 import type { Advance, Cursor } from "./cursor.ts";

@@ -1,19 +1,10 @@
 import { expect, test } from "vitest";
+import { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import type { NamespaceReading } from "../telemetry/metrics/snapshot.ts";
 import { NamespaceRates } from "./namespace-rates.ts";
 
 const reading = (namespace: string, hits: number, misses: number): NamespaceReading => {
-  return {
-    namespace,
-    hits,
-    misses,
-    nearHits: 0,
-    stale: 0,
-    loads: misses,
-    failedLoads: 0,
-    unstored: 0,
-    waits: 0,
-  };
+  return { ...new NamespaceCounts(namespace).reading(), hits, misses, loads: misses };
 };
 
 test("the most read namespaces are reported with their hit ratios until reads stop", () => {

@@ -56,7 +56,7 @@ export class NamespaceRates {
     return last.readings.map((reading) => {
       const { namespace } = reading;
       const total = totalOf(reading);
-      const before = totalOf(earlier.get(namespace) ?? new NamespaceCounts(namespace));
+      const before = totalOf(earlier.get(namespace) ?? new NamespaceCounts(namespace).reading());
       return { namespace, total, per_second: figuresOf((name) => (total[name] - before[name]) / seconds) };
     });
   }

@@ -1,6 +1,7 @@
 /** Describes requests of the library and the HTTP API for the slow log. */
 
 import { atomicBatchCode, Code, type Request } from "../engine/keyspace/operation.ts";
+import { isExistenceCheck } from "../engine/operations/types/entries.ts";
 import { SetFlag } from "../engine/operations/types/strings.ts";
 import { withoutWindow } from "../engine/operations/windows.ts";
 import { clearingDatabaseOf, shownKey } from "../storage/databases.ts";
@@ -25,10 +26,12 @@ const names: ReadonlyMap<number, string> = new Map<number, string>([
   [Code.addUnsaved, "increment"],
   [Code.add, "increment"],
   [Code.countCalls, "rateLimit"],
+  [Code.countAllowed, "rateLimit"],
   [Code.exists, "has"],
 ]);
 
 function nameOf(request: Request): string {
+  if (isExistenceCheck(request)) return "has";
   const createsCounter = request.code === Code.set && request.flags === (SetFlag.ifAbsent | SetFlag.dated);
   return names.get(createsCounter ? Code.add : request.code) ?? "";
 }

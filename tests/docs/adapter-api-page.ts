@@ -26,6 +26,7 @@ export const entryPoints: Readonly<Record<string, Record<string, string[]>>> = {
     "adapters/rate-limit/express": ["expressStore"],
     "adapters/rate-limit/fastify": ["fastifyStore"],
     "adapters/rate-limit/settings": ["RateLimitStoreOptions"],
+    "adapters/rate-limit/throttler": ["throttlerStorage", "ThrottlerStorageOptions"],
   },
   keyv: { "adapters/keyv": ["new KeyvRingcache", "KeyvRingcacheOptions"] },
   next: { "adapters/next": ["nextCaches", "NextCaches"], "adapters/shared/lazy-cache": ["AdapterOptions"] },

@@ -32,8 +32,9 @@ const blocks = pages.flatMap((page) => {
 const needsServers = ({ text }: Block): boolean => text.includes('role: "client"');
 /** Only compiled here. `recipes/saving.test.ts` runs it on PostgreSQL. */
 const needsDatabase = ({ text }: Block): boolean => text === recipe("A cache that saves to your database");
-/** A server with decorators, which `recipes/nestjs.test.ts` compiles and runs. */
-const isNestApplication = ({ text }: Block): boolean => text === recipe("NestJS");
+/** Servers with decorators, which `recipes/nestjs.test.ts` compiles and runs. */
+const isNestApplication = ({ text }: Block): boolean =>
+  [recipe("NestJS"), recipe("Throttling")].includes(text);
 const standalone = blocks.filter((block) => !needsServers(block) && !isNestApplication(block));
 
 let nats: NatsServer;

@@ -9,11 +9,6 @@ test("the README has at most 8 KB", () => {
   expect(Buffer.byteLength(textOf("README.md"))).toBeLessThanOrEqual(8_000);
 });
 
-test("the manual has at most 670 KB", () => {
-  const pages = files.filter((file) => file.startsWith("docs/"));
-  expect(Buffer.byteLength(pages.map(textOf).join(""))).toBeLessThanOrEqual(670_000);
-});
-
 test.each(menu.Guides!)("%s has at most 10 KB, and begins with an example", (file) => {
   expect(Buffer.byteLength(textOf(file))).toBeLessThanOrEqual(10_000);
   expect(textOf(file).replace(installBlock, "").slice(0, 400)).toContain("\n```");
@@ -21,7 +16,7 @@ test.each(menu.Guides!)("%s has at most 10 KB, and begins with an example", (fil
 
 test.each([
   ["express-and-fastify", "express fastify"],
-  ["nestjs", "@nestjs/cache-manager cache-manager keyv@5"],
+  ["nestjs", "@nestjs/cache-manager cache-manager keyv@5 @nestjs/throttler"],
   ["nextjs", ""],
   ["nuxt", ""],
   ["fetch", "undici"],

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Redis } from "ioredis";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
-import { unrestorableTag } from "../../src/engine/keyspace/unrestorable-tag.ts";
+import { unrestorableTag } from "../../src/engine/keyspace/reserved-tags.ts";
 import { ask } from "../support/command.ts";
 import { Cluster } from "../support/processes/node-process.ts";
 import { startRedisServer } from "../support/servers/redis.ts";

@@ -306,3 +306,41 @@ test.each(["await cache.close()", "process.exit()"])(
     }
   },
 );
+
+test("a version or a new tag makes the last release's entries a miss, whichever release owns them", async () => {
+  const { old, member, client } = await mixedCluster();
+  for (const [i, child] of [member, client].entries()) {
+    for (const [namespace, call] of [
+      ["{ version: 2 }", "{}"],
+      ["{}", '{ tags: ["added"] }'],
+    ]) {
+      await old.run(`await cache.namespace("rows${i}").setMany(${list}.map((key) => [key, "old"]))`);
+      const read = (value: string) =>
+        child.run(
+          `return Promise.all(${list}.map((key) => cache.namespace("rows${i}", ${namespace}).getOrSet(key, () => "${value}", ${call})))`,
+        );
+      expect([await read("new"), await read("loaded again")]).toEqual([each("new"), each("new")]);
+    }
+  }
+});
+
+test("a waiter of the last release runs its own factory after this release's has failed", async () => {
+  const { old, member } = await mixedCluster();
+  const failing = member.run(`
+    return cache.getOrSet("row", () => new Promise((_, reject) => { seen.fail = reject; say("loading"); })).catch(({ code }) => code)`);
+  await member.said("loading");
+  const waiting = old.run(`return cache.getOrSet("row", () => "own", { rethrow: true })`);
+  await old.readRepeatedly(["row"]);
+  await member.run(`seen.fail(new Error("not found"))`);
+  expect([await failing, await waiting]).toEqual(["FACTORY_FAILED", "own"]);
+});
+
+test("both releases share a named rate limit, whose cost needs the upgrade to be finished", async () => {
+  const { all, member } = await mixedCluster();
+  const call = (more = "") =>
+    `return cache.rateLimit("alice", { name: "login", limit: 3, window: "1h"${more} })`;
+  const allowed = [];
+  for (const child of all) allowed.push((await child.run<{ allowed: boolean }>(call())).allowed);
+  expect(allowed).toEqual([true, true, true, false]);
+  await expect(member.run(call(", cost: 2"))).rejects.toMatchObject({ code: "UPGRADE_INCOMPLETE" });
+});

@@ -1,7 +1,8 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { dateOf, systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
-import type { Count, LimitCounters } from "../../library/limit-counters.ts";
+import type { LimitCounters } from "../../library/limit-counters.ts";
+import type { Count } from "../../library/rate-limiting.ts";
 import type { Rule } from "../../library/rate-limits/local-window.ts";
 import { Warnings } from "../shared/warnings.ts";
 import {

@@ -1,8 +1,8 @@
 /** The store of `@fastify/rate-limit`. The plugin constructs it for the global limit, and calls `child` for other limits. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Cache } from "../../library/cache.ts";
-import type { Count, LimitCounters } from "../../library/limit-counters.ts";
-import type { Rule } from "../../library/rate-limits/local-window.ts";
+import type { LimitCounters } from "../../library/limit-counters.ts";
+import type { Count } from "../../library/rate-limiting.ts";
 import {
   type RateLimitStoreOptions,
   requireWindowMs,
@@ -61,7 +61,7 @@ export class FastifyStore {
   readonly #source: SharedState;
   readonly #options: LimiterOptions;
   readonly #counters: LimitCounters;
-  readonly #rule: Rule;
+  readonly #tolerance: number;
 
   constructor(source: SharedState, options: LimiterOptions) {
     const { max, timeWindow, ban = -1, continueExceeding, exponentialBackoff, groupId } = options;
@@ -72,7 +72,7 @@ export class FastifyStore {
     this.#source = source;
     this.#options = options;
     this.#counters = source.countersOf(claimName(source, options, windowMs), windowMs);
-    this.#rule = ruleOf(max, isExact ? 0 : source.tolerance);
+    this.#tolerance = ruleOf(max, isExact ? 0 : source.tolerance).tolerance;
   }
 
   incr(key: string, callback: Callback, timeWindow: number, max: number): void {
@@ -96,7 +96,10 @@ export class FastifyStore {
   }
 
   async #increment(subject: string, windowMs: number, max: number): Promise<Count> {
-    const count = await this.#counters.increment(subject, windowMs, this.#rule);
+    const count = await this.#counters.increment(subject, windowMs, {
+      limit: Number(max),
+      tolerance: this.#tolerance,
+    });
     const { calls } = count;
     const { continueExceeding, exponentialBackoff } = this.#options;
     if (!(calls > max && (continueExceeding || exponentialBackoff))) return count;

@@ -1,8 +1,8 @@
 /** Validates the options of both stores. */
 import { RingcacheError } from "../../base/errors.ts";
 import { described, requireOptions } from "../../config/options.ts";
-import { requireName, requireTolerance } from "../../library/counters.ts";
 import { type LimitCounters, limitCountersMethod } from "../../library/limit-counters.ts";
+import { requireName, requireTolerance } from "../../library/rate-limiting.ts";
 import type { Rule } from "../../library/rate-limits/local-window.ts";
 
 export interface RateLimitStoreOptions {
@@ -33,10 +33,12 @@ export function settingsOf(cache: unknown, options: RateLimitStoreOptions, calle
   return { name: requireName(name), tolerance, countersOf: method.bind(cache) };
 }
 
-/** The tolerance applies only to a fixed, positive limit. express-slow-down passes 0, and needs the exact count. */
+/** The tolerance applies only to a fixed, positive limit. express-slow-down passes 0, and needs the exact count. Any other limit is NaN. */
 export function ruleOf(given: unknown, tolerance: number): Rule {
   const limit = numberOf(given);
-  return Number.isSafeInteger(limit) && limit > 0 ? { limit, tolerance } : { limit: 0, tolerance: 0 };
+  return Number.isSafeInteger(limit) && limit > 0
+    ? { limit, tolerance }
+    : { limit: Number.NaN, tolerance: 0 };
 }
 
 /** A computed window may be over already, which is the same as 0. */

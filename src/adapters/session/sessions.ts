@@ -9,6 +9,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, sleep, systemRuntime } from "../../base/runtime.ts";
 import { durationOf } from "../../config/durations.ts";
 import type { Cache } from "../../library/cache.ts";
+import type { EntryRecord } from "../../library/encoding/entry-record.ts";
 import { plainJsonSerializer, type Serializer } from "../../library/encoding/serializers.ts";
 import { adapterOptions } from "../../library/namespaces.ts";
 import { type Condition, type EntryOptions, exactly } from "../../library/options/entry-options.ts";
@@ -33,6 +34,7 @@ import { replacedIdOf, withoutOriginalExpires } from "./fastify.ts";
 import { type Origin, Origins } from "./origins.ts";
 import type { Renewals } from "./renewals.ts";
 import { decodeSession, StoredSession } from "./stored-session.ts";
+import { SessionUsers } from "./users.ts";
 
 /** A request shorter than this saves changes without rereading the entry, so it may shorten the TTL by up to this much. */
 const longRequestMs = 1_000;
@@ -45,12 +47,19 @@ export class Sessions {
   readonly #backend: SessionBackend;
   readonly #renewals: Renewals;
   readonly #evicts: boolean;
+  readonly #users: SessionUsers | undefined;
   /** Serializes a session's conditional writes, which would otherwise conflict between a page's parallel requests. */
   readonly #writes = new PendingWrites();
   /** The empty sessions that {@link saveRegenerated} has stored, which still count as new. */
   readonly #provisional = new WeakSet<object>();
 
-  constructor(cache: Cache, namespace: string, renewals: Renewals, evict: boolean) {
+  constructor(
+    cache: Cache,
+    namespace: string,
+    renewals: Renewals,
+    evict: boolean,
+    userOf?: (session: SessionData) => unknown,
+  ) {
     const options = {
       serializer: plainJsonSerializer as Serializer<SessionData>,
       failFast: true,
@@ -61,6 +70,13 @@ export class Sessions {
     this.#backend = (this.entries as Cache<SessionData> & HasSessionBackend)[sessionBackendMethod]();
     this.#renewals = renewals;
     this.#evicts = evict;
+    this.#users =
+      userOf &&
+      new SessionUsers(
+        userOf,
+        this.#backend.prefix,
+        cache.namespace(`${namespace}-logouts`, { ...options, serializer: "string", evict }),
+      );
   }
 
   /** `renews` says whether the read restarts the `ttl` of a session whose cookie has no expiry. */
@@ -68,6 +84,9 @@ export class Sessions {
     const record = await this.#backend.read(id);
     if (record === undefined || record.isStale) return undefined;
     const value = decodeSession(record, id);
+    const tag = this.#users?.tagOf(value);
+    if (tag !== undefined && !record.tags.includes(tag) && !(await this.#adopt(id, record, value, tag)))
+      return undefined;
     const stored = new StoredSession(record, value);
     const { lifetime } = stored;
     const renewals = this.#renewals;
@@ -156,6 +175,44 @@ export class Sessions {
     await this.entries.delete(id);
   }
 
+  /** Throws OPTION_INVALID and KEY_INVALID. */
+  async deleteOfUser(user: unknown): Promise<void> {
+    if (this.#users === undefined)
+      throw new RingcacheError(
+        "OPTION_INVALID",
+        "destroyUser needs the option userOf of RingcacheSessionStore",
+      );
+    await this.#users.logOut(user);
+  }
+
+  async clear(): Promise<void> {
+    await this.entries.clear({ all: true });
+    await this.#users?.logouts.clear({ all: true });
+  }
+
+  /** Gives a session the tag of its user. Returns false, and deletes it, if a logout has missed it. */
+  async #adopt(
+    id: string,
+    { version, expiresAt }: EntryRecord,
+    data: SessionData,
+    tag: string,
+  ): Promise<boolean> {
+    const { logouts } = this.#users!;
+    if (!(await logouts.has(tag))) {
+      const ttlMs = expiresAt === undefined ? 0 : Math.max(expiresAt - systemRuntime.wallMs(), 1);
+      await this.#replace(id, data, ttlMs, { version }).catch(throwUnlessFull);
+      // A logout may have come between the check and the write.
+      if (!(await logouts.has(tag))) return true;
+    }
+    await this.delete(id);
+    return false;
+  }
+
+  #entryOptions(data: SessionData, ttlMs: number): EntryOptions {
+    const tag = this.#users?.tagOf(data);
+    return { ...exactly(ttlMs / 1_000), tags: tag === undefined ? [] : [tag] };
+  }
+
   #expireIn(id: string, ttlMs: number): Promise<boolean> {
     return ttlMs <= 0 ? this.entries.delete(id) : this.entries.touch(id, durationOf(ttlMs / 1_000));
   }
@@ -175,7 +232,7 @@ export class Sessions {
     if (ttlMs <= 0) return await this.delete(id);
     // Empty sessions are evictable, because anonymous requests can create any number of them.
     const entries = isRequestSession(data) && isEmpty(data) ? this.#evictable : this.entries;
-    await entries.set(id, withoutOriginalExpires(data), entryOptions(ttlMs));
+    await entries.set(id, withoutOriginalExpires(data), this.#entryOptions(data, ttlMs));
   }
 
   async #update(origin: Origin, data: SessionData): Promise<void> {
@@ -227,7 +284,12 @@ export class Sessions {
     hasReturned = true,
   ): Promise<boolean> {
     const write = async (entries: Cache<SessionData>): Promise<boolean> =>
-      (await entries.set(id, withoutOriginalExpires(data), { ...entryOptions(ttlMs), if: condition })).stored;
+      (
+        await entries.set(id, withoutOriginalExpires(data), {
+          ...this.#entryOptions(data, ttlMs),
+          if: condition,
+        })
+      ).stored;
     try {
       if (hasReturned || !isEmpty(data)) return await write(this.entries);
     } catch (error) {
@@ -264,10 +326,6 @@ export class Sessions {
       ? loaded
       : new StoredSession(record, decodeSession(record, id));
   }
-}
-
-function entryOptions(ttlMs: number): EntryOptions {
-  return { ...exactly(ttlMs / 1_000), tags: [] };
 }
 
 function isFull(error: unknown): boolean {

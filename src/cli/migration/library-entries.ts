@@ -4,7 +4,7 @@
  */
 
 import { Entry } from "../../engine/keyspace/entry.ts";
-import { isUnrestorable } from "../../engine/keyspace/unrestorable-tag.ts";
+import { isUnrestorable } from "../../engine/keyspace/reserved-tags.ts";
 import { decodeChunk } from "../../node/backup/chunk.ts";
 import { Flag, isCounter, serializerOf } from "../../storage/extension.ts";
 import { seedBytes, seedOf } from "../../storage/hash.ts";

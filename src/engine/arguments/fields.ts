@@ -24,6 +24,9 @@ const putNumbers = {
 const putValues = { value: "value", expected: "value?", tags: "value[]" } as const;
 const putInTurn = { flags, ...putNumbers, turn: "number", ...putValues } as const;
 
+/** See `Report`. The fields of an `EarlyReport` follow. */
+const reportedCalls = { expiry: "number", calls: "number", windowId: "number" } as const;
+
 const sortedRange = {
   flags,
   /** Ranks, which count from the end if negative, or scores. A range by name ignores them. */
@@ -47,7 +50,7 @@ const evaluation = { flags, sha: "value", source: "value", args: "value[]" } as 
 const heldLock = { name: "value", options: "value?" } as const;
 
 export const operationFields = {
-  get: {},
+  get: { flags: "addedFlags" },
   set: { flags, value: "value", expiry: "number" },
   getDelete: {},
   getExpire: { expiry: "number" },
@@ -112,6 +115,7 @@ export const operationFields = {
     eager: "number",
     reader: "number",
     holder: "value",
+    tags: "value[]",
   },
   abandon: {
     flags,
@@ -119,15 +123,14 @@ export const operationFields = {
     id: "number",
     backoffMs: "number",
     message: "value",
-    cause: "value?",
   },
-  /** See `Report` and `EarlyReport`. */
-  countCalls: {
-    expiry: "number",
-    calls: "number",
-    windowId: "number",
-    windowMs: "number?",
-    startAgeMs: "number?",
+  countCalls: { ...reportedCalls, windowMs: "number?", startAgeMs: "number?", agesMs: "number[]" },
+  countAllowed: {
+    ...reportedCalls,
+    windowMs: "number",
+    startAgeMs: "number",
+    cost: "number",
+    limit: "number",
     agesMs: "number[]",
   },
 

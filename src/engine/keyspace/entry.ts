@@ -68,6 +68,10 @@ export class Entry {
     return this.extension.writtenAt || this.version;
   }
 
+  get tags(): readonly Buffer[] {
+    return this.extension.tags;
+  }
+
   get staleMs(): number {
     return this.extension.staleMs;
   }

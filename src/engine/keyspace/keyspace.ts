@@ -13,8 +13,10 @@ import {
   hasIdleAt,
   isLarge,
   isTimed,
+  noExtension,
   opaqueFlags,
   Type,
+  timeBytes,
   typeOf,
 } from "../../storage/extension.ts";
 import { encodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
@@ -261,6 +263,14 @@ export class Keyspace {
    */
   get isLarge(): boolean {
     return this.#ref !== 0 && isLarge(this.store.access.flags);
+  }
+
+  /** The tags of the entry that was looked up last. */
+  get tags(): readonly Buffer[] {
+    const { access } = this.store;
+    // Most extensions have only a time.
+    if (this.#ref === 0 || (access.flags & Flag.length) <= 1 + timeBytes) return noExtension.tags;
+    return new Entry(access.entry(this.#ref)).tags;
   }
 
   /** The remaining TTL of the entry found by {@link read}; 0 if it has no expiry. */

@@ -54,7 +54,7 @@ test("the builders of hot paths agree with the declared fields", () => {
     );
   }
 
-  const terms = { call: 1, lifeMs: 2, eager: 3 };
+  const terms = { call: 1, lifeMs: 2, eager: 3, tags: [a] };
   expect(readOrLoadOf(operation(Code.nearFind, [key], { reader: 4 }), terms)).toEqual(
     operation(Code.load, [key], { ...terms, flags: 5, waitMs: 0, reader: 4, holder: Buffer.alloc(0) }),
   );
@@ -68,6 +68,6 @@ test("a missing, foreign or mistyped field does not compile", () => {
   expectTypeOf<{ first: 0 }>().not.toExtend<Range>();
   expectTypeOf<{ first: 0; last: Buffer }>().not.toExtend<Range>();
   expectTypeOf<{ first: 0; last: 1 }>().not.toExtend<ArgumentsOf<CodeOf<"getRange" | "sortedRange">>>();
-  expectTypeOf<{ flags: 1 }>().not.toExtend<ArgumentsOf<CodeOf<"get">>>();
+  expectTypeOf<{ flags: 1 }>().not.toExtend<ArgumentsOf<CodeOf<"exists">>>();
   expectTypeOf<CodeOf<"getRange">>().not.toExtend<PlainCode>();
 });

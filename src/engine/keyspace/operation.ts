@@ -155,6 +155,8 @@ export const Code = {
   addUnsaved: 142,
   /** Stores a record of a backup with all its metadata. Needs feature level 10 if it is sent to another node. */
   putRecord: 143,
+  /** Like `countCalls`, but a call that exceeds the limit isn't counted. Needs feature level 10. */
+  countAllowed: 144,
   /** See `engine/operations/types/staging.ts`. */
   stage: 254,
   swap: 255,
@@ -286,8 +288,11 @@ export function ofKey(code: PlainCode, key: Uint8Array): Operation {
   return { code, keys: [keyOf(key)], values: noSpans, numbers: noNumbers, flags: 0 };
 }
 
-export function getOf(key: Key): Operation {
-  return { code: Code.get, keys: [key], values: noSpans, numbers: noNumbers, flags: 0 };
+/** The flag of `get` with which an entry that has a schema version is missing. 0.9.0 ignores it. */
+export const onlyUnversioned = 1;
+
+export function getOf(key: Key, flags = 0): Operation {
+  return { code: Code.get, keys: [key], values: noSpans, numbers: noNumbers, flags };
 }
 
 /** Like {@link operation}, without looking up fields by name. `expiry`: see `expiry.ts`; 0: never. */

@@ -24,7 +24,7 @@ import { Savepoint } from "../keyspace/rollback.ts";
 import { mayWriteBacked } from "./backed.ts";
 import { headerBytes, Lengths } from "./cost.ts";
 import { operationTable } from "./table.ts";
-import { PutFlag } from "./types/entries.ts";
+import { isExistenceCheck, PutFlag } from "./types/entries.ts";
 import { withoutWindow } from "./windows.ts";
 
 const mib = 1024 * 1024;
@@ -52,6 +52,7 @@ export function partsOf(request: Request): readonly Operation[] {
 /** The kind that the request is counted as in metrics. */
 export function kindOf(request: Request): Kind {
   if (request.code === Code.put && (request.flags & PutFlag.ifValue) !== 0) return Kind.compareAndSet;
+  if (isExistenceCheck(request)) return Kind.has;
   if (request.code !== atomicBatchCode) return operationTable[request.code]?.kind ?? Kind.run;
   const { kind = Kind.run, parts } = request;
   return parts[0]?.code === Code.openWindow ? kindOf(parts.at(-1)!) : kind;

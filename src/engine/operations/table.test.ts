@@ -7,7 +7,7 @@ const putInTurn = "flags expiry staleMs idleMs plainBytes entryFlags since lsn t
 
 /** What released versions send and expect. Add a row for a new operation, and never change one. */
 const released: readonly (readonly [code: number, name: string, form: string, fields: string])[] = [
-  [1, "get", "", ""],
+  [1, "get", "o", "flags"],
   [2, "set", "fvn", "flags value expiry"],
   [3, "getDelete", "", ""],
   [4, "getExpire", "n", "expiry"],
@@ -43,8 +43,8 @@ const released: readonly (readonly [code: number, name: string, form: string, fi
   [31, "find", "o", "flags"],
   [32, "outdate", "", ""],
   [33, "invalidate", "fv", "flags name isReported? rule?"],
-  [34, "load", "fnnnnnv", "flags call lifeMs waitMs eager reader holder"],
-  [35, "abandon", "fnnnv", "flags ownershipEpoch id backoffMs message cause?"],
+  [34, "load", "fnnnnnv", "flags call lifeMs waitMs eager reader holder tags[]"],
+  [35, "abandon", "fnnnv", "flags ownershipEpoch id backoffMs message"],
   [36, "nearFind", "no", "reader flags"],
   [37, "dump", "", ""],
   [38, "restore", "fnv", "flags expiry payload"],
@@ -123,6 +123,7 @@ const released: readonly (readonly [code: number, name: string, form: string, fi
   [141, "forgetSaved", "", ""],
   [142, "addUnsaved", "n", "delta"],
   [143, "putRecord", "nnnv", "recordFlags expiresAtMs shiftMs record"],
+  [144, "countAllowed", "n", "expiry calls windowId windowMs startAgeMs cost limit agesMs[]"],
   [254, "stage", "fnv", "flags offset page"],
   [255, "swap", "nn", "count expiry"],
 ];

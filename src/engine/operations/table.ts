@@ -86,6 +86,7 @@ const rows: Readonly<Record<keyof typeof Code, Definition>> = {
   setRange: row("add", strings.setRange, cost.ofSetRange),
   add: row("add", strings.add, cost.ofKeys),
   countCalls: row("add", countCalls, cost.ofCount),
+  countAllowed: row("add", countCalls, cost.ofCount),
   addFloat: row("add", strings.addFloat, cost.ofAddFloat),
   delete: row("free", keys.remove, cost.ofKeys, Kind.delete),
   exists: row("read", keys.exists, cost.small, Kind.has),

@@ -16,12 +16,19 @@ export class BackedScope<V> extends Scope<V> {
   readonly rules: BackedRules<V>;
   readonly keyPrefix: Buffer;
 
-  /** `name` includes the parent's namespace. The parent's defaults don't apply. */
-  constructor({ host, codec: { options }, policy }: Scope<V>, name: string, rules: BackedRules<V>) {
+  /** `name` includes the parent's namespace. The parent's defaults don't apply, nor does its version, which would hide unsaved entries. */
+  constructor({ host, codec: parent, policy }: Scope<V>, name: string, rules: BackedRules<V>) {
     const { table } = rules;
+    const options = { ...parent.options, version: 0 };
     const codec = table ? new Codec({ ...options, serializer: table.serializer }) : new ExactCodec(options);
     // The prefix only groups entries in the near cache. That of a namespace ends differently.
-    super(host, { codec, policy: { ...policy, evict: true }, prefix: `${name}\0`, namespace: name });
+    super(host, {
+      codec,
+      policy: { ...policy, evict: true },
+      prefix: `${name}\0`,
+      namespace: name,
+      counts: host.handle.namespaces.builtIn(name),
+    });
     this.rules = rules;
     this.keyPrefix = backedPrefixOf(name);
   }

@@ -3,10 +3,11 @@
  * lacks, so `load` is called only with the owner's token, and never as a fallback.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { RecentMap } from "../../base/recent-map.ts";
 import { raceTimeout, sleep } from "../../base/runtime.ts";
 import { described } from "../../config/options.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
-import { unrestorableTagBytes } from "../../engine/keyspace/unrestorable-tag.ts";
+import { unrestorableTagBytes } from "../../engine/keyspace/reserved-tags.ts";
 import { isNegative, putOf } from "../../engine/operations/types/entries.ts";
 import { Status } from "../../engine/operations/types/load-completion.ts";
 import {
@@ -25,6 +26,7 @@ const loadMsMax = 10_000;
 /** A caller gives up after waiting for this many loads of others that time out. */
 const awaitedLoadsMax = 3;
 const retryMs = 20;
+const failuresKept = 256;
 
 /** Stands for a key without a value: one that the database lacks, or a delete. */
 export const absent: Encoded = { bytes: noBytes, flags: Flag.nothing, plainBytes: 0 };
@@ -39,6 +41,8 @@ type Grant = readonly [name: string, loaded: Loaded];
 
 export class Loader<V> {
   readonly #scope: BackedScope<V>;
+  /** By key, this process's latest failure, with its time on the monotonic clock. */
+  readonly #failures = new RecentMap<{ readonly atMs: number; readonly error: unknown }>(failuresKept);
   #calls: number;
 
   constructor(scope: BackedScope<V>) {
@@ -48,6 +52,7 @@ export class Loader<V> {
 
   /** Returns a promise for each of the distinct keys. Those that nobody else is loading share one call of `load`. */
   load(names: readonly string[]): Promise<LoadedValue<V>>[] {
+    const startMs = this.#scope.host.runtime.monotonicMs();
     const asked = names.map((name) => this.#ask(name, 0));
     const fetched = Promise.allSettled(asked).then((answers) =>
       this.#fetch(
@@ -62,7 +67,7 @@ export class Loader<V> {
       const loaded = await asked[i]!;
       return await (loaded.status === Status.granted
         ? this.#complete([name, loaded], fetched)
-        : this.#await(name, loaded));
+        : this.#await(name, loaded, startMs));
     });
   }
 
@@ -71,17 +76,18 @@ export class Loader<V> {
     return await this.#scope.execute(loadOf(this.#scope.key(name), terms), copyOfLoaded);
   }
 
-  /** Waits for another caller's load, and takes over if that ends without a value. */
-  async #await(name: string, first: Loaded): Promise<LoadedValue<V>> {
+  /** Waits for another caller's load, and takes over if that ends without a value. Only a failure in this process is shared. */
+  async #await(name: string, first: Loaded, startMs: number): Promise<LoadedValue<V>> {
     const { codec, host } = this.#scope;
     const untilMs = host.runtime.monotonicMs() + awaitedLoadsMax * loadMsMax;
     for (let loaded = first; host.runtime.monotonicMs() < untilMs;) {
-      const { status, found, message } = loaded;
+      const { status, found } = loaded;
       if (status === Status.hit || status === Status.made)
         return { value: isNegative(found!) ? undefined : await codec.decodeFound(found!, name) };
       if (status === Status.granted)
         return await this.#complete([name, loaded], this.#fetch([[name, loaded]]));
-      if (status === Status.failed) throw new RingcacheError("FACTORY_FAILED", message);
+      const failure = status === Status.failed ? this.#failures.get(name) : undefined;
+      if (failure !== undefined && failure.atMs >= startMs) throw failure.error;
       if (status === Status.full) await sleep(host.runtime, retryMs);
       loaded = await this.#ask(name, host.handle.requestDeadlineMs / 4);
     }
@@ -92,6 +98,7 @@ export class Loader<V> {
   async #fetch(grants: readonly Grant[]): Promise<ReadonlyMap<string, V | undefined>> {
     if (grants.length === 0) return new Map();
     const { counts, host, namespace } = this.#scope;
+    const startMs = host.runtime.monotonicMs();
     counts.loads += grants.length;
     try {
       return await raceTimeout(host.runtime, this.#query(grants), loadMsMax, () => {
@@ -103,6 +110,8 @@ export class Loader<V> {
     } catch (error) {
       counts.failedLoads += grants.length;
       throw error;
+    } finally {
+      counts.loadDurations.add(host.runtime.monotonicMs() - startMs, grants.length);
     }
   }
 
@@ -138,6 +147,7 @@ export class Loader<V> {
       // A later hit returns the decoded value, and so does this call.
       value = given === undefined ? undefined : scope.codec.decodeRetained(encoded.bytes, name);
     } catch (error) {
+      this.#failures.set(name, { atMs: scope.host.runtime.monotonicMs(), error });
       await abandon({ outcome: "failed", message: messageOf(error).slice(0, messageCharsMax) });
       throw error;
     }

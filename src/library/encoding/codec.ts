@@ -10,6 +10,7 @@ import { wrongTypeError } from "../../engine/keyspace/result.ts";
 import { copyOfFound, type Found } from "../../engine/operations/types/entries.ts";
 import { compressionOf, Type, typeOf } from "../../storage/extension.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
+import { SchemaVersion } from "./schema-version.ts";
 import {
   bytesSerializer,
   decodeError,
@@ -37,9 +38,18 @@ export interface CodecOptions<V> {
   readonly serializer?: Serializer<V> | SerializerName;
   /** Compresses stored values, transparently to library, HTTP and Redis readers. Default: disabled. */
   readonly compress?: CompressOptions;
+  /**
+   * The version of the values' shape, a number or a string. An entry that was stored with another version is a miss, but
+   * writes and removals affect it. Sessions, locks, rate limits and backed caches ignore it. Default: 0.
+   */
+  readonly version?: string | number;
 }
 
-export const codecOptionNames = ["serializer", "compress"] as const satisfies (keyof CodecOptions<unknown>)[];
+export const codecOptionNames = [
+  "serializer",
+  "compress",
+  "version",
+] as const satisfies (keyof CodecOptions<unknown>)[];
 
 /** A value in its stored form. For `flags` and `plainBytes`, see `storage/extension.ts`. */
 export interface Encoded {
@@ -63,6 +73,7 @@ export class Codec<V> {
   /** The compression threshold. Undefined if compression is disabled. */
   readonly compressAboveBytes: number | undefined;
   readonly serializer: Serializer<V>;
+  readonly version: SchemaVersion;
   readonly #flags: number;
   readonly #isCustom: boolean;
   /** Whether the serializer's result is copied, because the application may reuse the buffer before it is sent. */
@@ -75,6 +86,7 @@ export class Codec<V> {
     const { serializer = "json", compress } = options;
     this.options = options;
     this.serializer = serializerOf(serializer);
+    this.version = new SchemaVersion(options.version);
     this.#decode = decoderOf(this.serializer);
     this.#flags = (this.serializer as Serializer<unknown>) === structuredSerializer ? structuredFlag : 0;
     if (compress !== undefined) this.compressAboveBytes = aboveBytesOf(compress);

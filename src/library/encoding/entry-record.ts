@@ -2,6 +2,7 @@
 import type { Runtime } from "../../base/runtime.ts";
 import type { Found } from "../../engine/operations/types/entries.ts";
 import type { Retained } from "./codec.ts";
+import { tagNamesOf } from "./schema-version.ts";
 import { versionText } from "./versions.ts";
 
 export interface EntryMetadata {
@@ -21,10 +22,10 @@ export interface EntryRecord extends EntryMetadata {
 
 /** Extracts the metadata of a reply that has just arrived. `askedAtMs` is the monotonic time of the request. */
 export function metadataOf(found: Found, askedAtMs: number, runtime: Runtime): EntryMetadata {
-  const { version, tags, isStale, isExempt = false, ttlMs } = found;
+  const { version, isStale, isExempt = false, ttlMs } = found;
   return {
     version: versionText(version),
-    tags: tags.map((tag) => tag.toString("utf8")),
+    tags: tagNamesOf(found),
     isStale,
     isExempt,
     expiresAt: ttlMs === 0 ? undefined : Math.round(runtime.wallMs() + ttlMs),

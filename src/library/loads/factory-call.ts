@@ -12,6 +12,8 @@ import { type EntryOptions, putFrom, tagBytes } from "../options/entry-options.t
 
 const longAgoMs = 1;
 
+export type Factory<V> = (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>;
+
 export interface FactoryContext<V> {
   /** The requested key. */
   readonly key: string;
@@ -27,6 +29,8 @@ export interface FactoryContext<V> {
   skip<T extends V = never>(value?: T): T | undefined;
   /** Reuses the stale value, with its tags, as the fresh one. */
   notModified(): V;
+  /** Removes the previous value, so that it doesn't cover an error that the factory then throws, such as "not found". */
+  discardStale(): void;
 }
 
 export class FactoryCall<V> implements FactoryContext<V> {
@@ -38,17 +42,18 @@ export class FactoryCall<V> implements FactoryContext<V> {
   #signalContext: AsyncResource | undefined;
   #timeoutError: RingcacheError | undefined;
   readonly #tags = new Set<string>();
-  readonly #staleTags: readonly Buffer[];
+  readonly #staleTags: readonly string[];
   #ttl: Duration | undefined;
   /** The factory set a TTL of 0 or less, so its value is neither stored nor shared, and the previous one is removed. */
   isExpired = false;
   /** The factory called `skip`, so its value is neither stored nor shared. */
   isSkipped = false;
+  discardsStale = false;
   basis: Basis = Basis.source;
   /** The serialized result. */
   encoded: Encoded | undefined;
 
-  constructor(key: string, stale: FactoryContext<V>["stale"], staleTags: readonly Buffer[] = []) {
+  constructor(key: string, stale: FactoryContext<V>["stale"], staleTags: readonly string[] = []) {
     this.#staleTags = staleTags;
     this.key = key;
     if (stale !== undefined) this.stale = stale;
@@ -88,9 +93,13 @@ export class FactoryCall<V> implements FactoryContext<V> {
   };
 
   readonly notModified = (): V => {
-    for (const tag of this.#staleTags) this.#tags.add(tag.toString("utf8"));
+    for (const tag of this.#staleTags) this.#tags.add(tag);
     if (this.stale !== undefined) return this.stale.value;
     throw new RingcacheError("FACTORY_FAILED", `there is no stale value of "${this.key}" to reuse`);
+  };
+
+  readonly discardStale = (): void => {
+    this.discardsStale = true;
   };
 
   /** The options with which the value is stored. Throws OPTION_INVALID for too many tags, and TTL_INVALID. */
@@ -102,11 +111,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
   }
 
   /** Runs the factory. Throws FACTORY_TIMEOUT, or FACTORY_FAILED with the factory's exception as its cause. */
-  invoke(
-    factory: (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>,
-    runtime: Runtime,
-    timeoutMs: number,
-  ): Promise<V | undefined> {
+  invoke(factory: Factory<V>, runtime: Runtime, timeoutMs: number): Promise<V | undefined> {
     return new Promise((resolve, reject) => {
       const timer = runtime.after(timeoutMs, () => {
         const message = `the factory for "${this.key}" took longer than ${timeoutMs} ms`;

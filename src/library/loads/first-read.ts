@@ -4,18 +4,20 @@ import { RingcacheError } from "../../base/errors.ts";
 import { raceTimeout } from "../../base/runtime.ts";
 import type { Operation } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
-import { isLoaded, type Loaded, readOrLoadOf } from "../../engine/operations/types/loads.ts";
+import { copyOfLoaded, isLoaded, type Loaded, readOrLoadOf } from "../../engine/operations/types/loads.ts";
 import { timeoutMsOf } from "../options/calls.ts";
+import { tagsOverDefaults } from "../options/entry-options.ts";
 import { eagerOf, hardTimeoutMsOf, type LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type ReadRules } from "../requests/reading.ts";
 import type { Scope } from "../requests/scope.ts";
 import { loadStateOf } from "./load-state.ts";
-import { copyOfLoaded, type SharedLoads } from "./shared-loads.ts";
+import type { SharedLoads } from "./shared-loads.ts";
 
 /** A read that doesn't hit may have been granted the load token, so {@link take} or {@link release} must follow. */
 export class FirstRead implements ReadRules<Negative> {
   readonly eager: number | undefined;
   readonly ifNegative: Negative = negative;
+  readonly tags: readonly string[] | undefined;
   readonly #scope: Scope<unknown>;
   readonly limits: LoadOptions;
   /** The load request, until its outcome has been taken. */
@@ -28,6 +30,7 @@ export class FirstRead implements ReadRules<Negative> {
   constructor(scope: Scope<unknown>, options: LoadOptions) {
     const { eager = scope.defaults?.eager } = options;
     this.eager = eager === 0 ? undefined : eager;
+    this.tags = tagsOverDefaults(scope.defaults?.tags, options.tags);
     this.#scope = scope;
     this.limits = options;
   }
@@ -37,7 +40,11 @@ export class FirstRead implements ReadRules<Negative> {
   }
 
   /** Rejects when the key's circuit opens or the call's timeout ends. `KeyLoad` then falls back or reports the error. */
-  send<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined> {
+  send<T>(
+    read: Operation,
+    decode: (result: Result) => T,
+    tags: readonly Buffer[] = [],
+  ): Promise<T | undefined> {
     const scope = this.#scope;
     const { breaker, runtime } = scope.host;
     const { timeout, hardTimeout = scope.defaults?.hardTimeout } = this.limits;
@@ -46,6 +53,7 @@ export class FirstRead implements ReadRules<Negative> {
       call: this.#loads.nextCall(),
       lifeMs: hardTimeoutMsOf(hardTimeout),
       eager: eagerOf(this.eager),
+      tags,
     };
     const key = read.keys[0]!.buffer;
     const answer = scope.execute(readOrLoadOf(read, terms), (result) => {

@@ -20,7 +20,8 @@ afterAll(async () => {
 
 test.each([
   [{}, Code.get],
-  [{ ttl: 600, timeout: 600, tags: ["tag"], signal: new AbortController().signal }, Code.get],
+  [{ ttl: 600, timeout: 600, signal: new AbortController().signal }, Code.get],
+  [{ ttl: 600, tags: ["tag"] }, Code.find],
   [{ ttl: 600, eager: 0.9 }, Code.find],
 ])("a remote getOrSet hit with %o is one read", async (options, code) => {
   await member.getOrSet("hit", () => "value", options);

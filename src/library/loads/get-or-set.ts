@@ -5,8 +5,9 @@ import { unlessAborted } from "../options/calls.ts";
 import type { LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type Read, read } from "../requests/reading.ts";
 import type { Scope } from "../requests/scope.ts";
+import type { Factory } from "./factory-call.ts";
 import { FirstRead, isCircuitOpen } from "./first-read.ts";
-import { type Factory, load } from "./key-load.ts";
+import { load } from "./key-load.ts";
 
 const noOptions: LoadOptions = {};
 
@@ -51,7 +52,7 @@ function countHit<V>({ counts }: Scope<V>, value: V | Negative): V | undefined {
 function tryHit<V>(scope: Scope<V>, key: string, first: FirstRead): Read<V | Negative> {
   try {
     if (!isCircuitOpen(scope, key)) return read<V, Negative>(scope, key, undefined, first);
-    const kept = scope.findNear(key, Detail.value, undefined, first.eager);
+    const kept = scope.findNear(key, Detail.value, undefined, first);
     return kept && scope.near!.valueIn<Negative>(kept, negative);
   } catch {
     return undefined;

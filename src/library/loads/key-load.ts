@@ -1,29 +1,35 @@
 /**
  * The miss path of `getOrSet`: a single-flight load. The key's owner lets one caller in the cluster run its factory,
  * while the others wait or use a stale value. If the cache is unavailable, the factory runs without it.
+ *
+ * A caller *takes over* if another process's load fails, is too slow, or brings a value of another version or without
+ * the caller's tags. It then waits for no further load of another process, but forces one that its own process shares.
  */
 
-import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, raceTimeout, sleep } from "../../base/runtime.ts";
-import { type Found, putOf } from "../../engine/operations/types/entries.ts";
+import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
+import { type Found, isNegative } from "../../engine/operations/types/entries.ts";
 import { Basis, Status, type Token } from "../../engine/operations/types/load-completion.ts";
 import type { Loaded } from "../../engine/operations/types/loads.ts";
-import { Flag } from "../../storage/extension.ts";
-import type { Encoded } from "../encoding/codec.ts";
 import type { PendingRead } from "../near/near-tracker.ts";
 import { throwIfAborted, unlessAborted } from "../options/calls.ts";
-import { callErrorHandler, type ErrorContext } from "../options/hidden-errors.ts";
 import { type LoadOptions, type LoadRules, loadRulesOf } from "../options/load-options.ts";
 import { isUnavailable } from "../requests/circuit-breaker.ts";
 import { refuseLock } from "../requests/reserved-keys.ts";
-import { enclosingFactories, recordRead, runFactory } from "../requests/running-factories.ts";
+import { enclosingFactories, recordRead } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
-import { FactoryCall, type FactoryContext } from "./factory-call.ts";
+import type { Factory } from "./factory-call.ts";
 import type { FirstRead } from "./first-read.ts";
 import { loadStateOf } from "./load-state.ts";
-import type { LoadOutcome, SharedLoads, SharingLimit } from "./shared-loads.ts";
-
-export type Factory<V> = (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>;
+import { type LoadResult, type LoadTask, OwnLoad } from "./own-load.ts";
+import {
+  asWaiter,
+  type LoadOutcome,
+  loadNameOf,
+  type SharedLoads,
+  type SharingLimit,
+} from "./shared-loads.ts";
 
 export interface LoadStart {
   /** When the call and its timeout began, on the monotonic clock. */
@@ -32,172 +38,246 @@ export interface LoadStart {
   readonly first?: FirstRead | undefined;
   /** Makes the load bypass the cache as if it had failed with this error. The caller logs the error. */
   readonly bypassedBy?: RingcacheError;
-  /** The call's signal. The factory may use it too, so a failure after its abort isn't passed on to other callers. */
   readonly signal?: AbortSignal | undefined;
-  /** Called when this load starts waiting for another caller's factory. */
+  /** Called when this load starts waiting for another caller's factory and, below, when it stops to take over. */
   onWait?(): void;
+  onTakeover?(): void;
 }
+
+/** What follows a reply: the call's result, another request, a takeover, or a run of the factory for this caller alone. */
+type Step<V> = { readonly value: V | undefined } | "again" | "takeOver" | "unshared";
+
+/** The end of a wait: the load's result, the soft timeout, or the caller's limit. */
+type WaitEnd<V> = LoadResult<V> | { readonly kind: "softTimeout" } | { readonly kind: "overdue" };
 
 const retryMs = 5;
 
 /** One caller's load of one key. */
 export class KeyLoad<V> {
-  readonly #scope: Scope<V>;
+  readonly #task: LoadTask<V>;
+  readonly #start: LoadStart;
   readonly #runtime: Runtime;
   readonly #loads: SharedLoads;
-  /** The key as the caller gave it, without the namespace's prefix. */
-  readonly #name: string;
-  readonly #key: Buffer;
+  readonly #own: OwnLoad<V>;
   /** Undefined unless a value that the owner returns may enter the near cache. */
   readonly #nearRead: PendingRead | undefined;
-  readonly #factory: Factory<V>;
-  readonly #rules: LoadRules;
-  readonly #start: LoadStart;
-  /** The factory's result, which may not be stored yet. */
-  #result: { readonly value: V | undefined } | undefined;
-  /** The key can no longer hold a value from before this load, or the factory called `skip` to leave it unchanged. */
-  #isOldValueHandled = false;
-  #hasRetriedFailure = false;
-  /** The owner has confirmed that this call's own load overlaps no removal. */
-  #isConfirmed = false;
+  /** When the call's timeout began. It restarts when the caller turns to its own factory. */
+  #timeoutFromMs: number;
+  /** When the call stops waiting for other loads. */
+  #untilMs = 0;
+  /** The call runs in a factory, for which the loads that it waits for may be waiting. */
+  #isNested = false;
+  #hasTakenOver = false;
+  #stopSharingTakeover: (() => void) | undefined;
   /** The first load that this call has waited for. All later ones began after this call. */
   #firstAwaited: Token | undefined;
-  /** When a nested load stops waiting for other loads, which may be waiting for it. Undefined unless nested. */
-  #nestedUntilMs: number | undefined;
 
   /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
   constructor(scope: Scope<V>, name: string, factory: Factory<V>, rules: LoadRules, start: LoadStart) {
-    this.#scope = scope;
+    const key = scope.key(name);
+    const tags = scope.requiredTags(rules.entry.tags);
+    this.#task = {
+      scope,
+      name,
+      key,
+      factory,
+      rules,
+      tags,
+      signal: start.signal,
+      isBypass: start.bypassedBy !== undefined,
+    };
+    this.#start = start;
     this.#runtime = scope.host.runtime;
     this.#loads = loadStateOf(scope.host).loads;
-    this.#name = name;
-    this.#key = scope.key(name);
-    this.#nearRead = scope.near?.admits(name) === true ? scope.near.beginRead(this.#key) : undefined;
-    this.#factory = factory;
-    this.#rules = rules;
-    this.#start = start;
+    this.#own = new OwnLoad(this.#task);
+    this.#nearRead = scope.near?.admits(name) === true ? scope.near.beginRead(key) : undefined;
+    this.#timeoutFromMs = start.askedAtMs;
   }
 
   async run(): Promise<V | undefined> {
+    const { key, rules } = this.#task;
     try {
       const value = await this.#load();
-      if (this.#rules.forceFresh && !this.#isOldValueHandled) await this.#removeOldValue();
+      // No read may return the old value after a forced refresh, even one that could not store its own.
+      if (rules.forceFresh && !this.#own.isOldValueHandled)
+        await this.#withTimeout(this.#loads.remove(key), () =>
+          this.#throwTimeout("the previous value was not removed"),
+        );
       return value;
     } catch (error) {
       const isWrapped = error instanceof RingcacheError && error.code === "FACTORY_FAILED";
-      throw this.#rules.rethrow && isWrapped ? (error.cause ?? error) : error;
+      throw rules.rethrow && isWrapped ? (error.cause ?? error) : error;
+    } finally {
+      this.#stopSharingTakeover?.();
     }
-  }
-
-  /**
-   * Deletes the old value when a forced refresh could not store its own. No read may return the old value
-   * after the refresh has returned.
-   */
-  #removeOldValue(): Promise<void> {
-    return this.#withTimeout(this.#loads.remove(this.#key), () =>
-      this.#throwTimeout("the previous value was not removed"),
-    );
   }
 
   async #load(): Promise<V | undefined> {
-    const { first, bypassedBy } = this.#start;
-    const reader = this.#nearRead?.session;
-    const { hardTimeoutMs, eager, forceFresh } = this.#rules;
-    const nowMs = this.#runtime.monotonicMs();
     recordRead();
-    let waitMs = hardTimeoutMs;
-    for (const outer of enclosingFactories()) {
-      if (outer.clusterId === this.#loads.clusterId && outer.key.equals(this.#key)) {
-        throw new RingcacheError("FACTORY_FAILED", `the factory for "${this.#name}" requested its own key`);
-      }
-      // Two factories may request each other's key. A nested call must stop waiting while it still has time
-      // to load the value itself.
-      waitMs = Math.min(waitMs, (outer.untilMs - nowMs) / 2);
-    }
-    const untilMs = nowMs + waitMs;
-    if (enclosingFactories().length > 0) this.#nestedUntilMs = untilMs;
-    if (bypassedBy !== undefined) return await this.#fallBack(bypassedBy);
-    while (this.#runtime.monotonicMs() < untilMs) {
-      const answer = forceFresh
-        ? this.#loads.force(this.#key, hardTimeoutMs)
-        : (first?.take() ?? this.#loads.request(this.#key, hardTimeoutMs, eager, reader));
+    this.#limitWaiting();
+    if (this.#start.bypassedBy !== undefined) return await this.#fallBack(this.#start.bypassedBy);
+    while (this.#runtime.monotonicMs() < this.#untilMs) {
+      const answer = this.#ask();
       let loaded: Loaded;
       try {
         loaded = await this.#withTimeout(answer, () => this.#throwTimeout("the cache did not answer"));
       } catch (error) {
-        this.#loads.decline(this.#key, answer);
+        this.#loads.decline(this.#task.key, answer);
         if (!isUnavailable(error)) throw error;
         return await this.#fallBack(error);
       }
-      const done = await this.#withTimeout(
-        this.#handleReply(loaded, untilMs),
-        () => this.#result ?? this.#throwTimeout(),
-      );
-      if (done !== undefined) return done.value;
-      // Retry: the loading caller is gone, or the partition is moving.
-      await sleep(this.#runtime, retryMs);
+      const handled = this.#handleReply(loaded);
+      const step = await (this.#takesOverAtTimeout(loaded)
+        ? handled
+        : this.#withTimeout(handled, () => this.#own.result ?? this.#throwTimeout()));
+      if (typeof step === "object") return step.value;
+      if (step === "unshared")
+        return await this.#withTimeout(this.#own.runUnshared(), () => this.#throwTimeout());
+      if (step === "takeOver" && !this.#hasTakenOver) this.#beginTakeover();
+      // The loading caller is gone, or the partition is moving.
+      else await sleep(this.#runtime, retryMs);
     }
     return await this.#withTimeout(this.#loadLocally("another caller's load is taking too long"), () =>
       this.#throwTimeout(),
     );
   }
 
+  /** Throws FACTORY_FAILED if the call comes from its own key's factory. */
+  #limitWaiting(): void {
+    const { name, key, rules } = this.#task;
+    const nowMs = this.#runtime.monotonicMs();
+    let waitMs = rules.hardTimeoutMs;
+    for (const outer of enclosingFactories()) {
+      if (outer.clusterId === this.#loads.clusterId && outer.key.equals(key))
+        throw new RingcacheError("FACTORY_FAILED", `the factory for "${name}" requested its own key`);
+      // Two factories may request each other's key. A nested call must stop waiting while it still has time
+      // to load the value itself.
+      waitMs = Math.min(waitMs, (outer.untilMs - nowMs) / 2);
+      this.#isNested = true;
+    }
+    this.#untilMs = nowMs + waitMs;
+  }
+
+  #ask(): Promise<Loaded> {
+    const { key, rules } = this.#task;
+    if (rules.forceFresh) return this.#loads.force(key, rules.hardTimeoutMs);
+    return this.#hasTakenOver ? this.#takeOver() : (this.#start.first?.take() ?? this.#request());
+  }
+
+  #request(): Promise<Loaded> {
+    const { key, rules, tags } = this.#task;
+    return this.#loads.request(key, tags, rules.hardTimeoutMs, rules.eager, this.#nearRead?.session);
+  }
+
+  #beginTakeover(): void {
+    this.#hasTakenOver = true;
+    this.#timeoutFromMs = this.#runtime.monotonicMs();
+    this.#limitWaiting();
+    this.#start.onTakeover?.();
+  }
+
+  /** Like {@link #request}, but forces a load unless the reply lets this process go on alone. */
+  #takeOver(): Promise<Loaded> {
+    const { key, rules, tags } = this.#task;
+    const { takeovers } = this.#loads;
+    const name = loadNameOf(key, tags);
+    this.#stopSharingTakeover?.();
+    const running = takeovers.since(name, this.#start.askedAtMs);
+    if (running !== undefined) return running.then(asWaiter);
+    const fromMs = this.#runtime.monotonicMs();
+    const answer = this.#request().then((loaded) => {
+      const isOthers = loaded.status === Status.others && loaded.token.id !== 0;
+      const mustForce = isOthers
+        ? this.#loads.ownLifeMsOf(key, loaded) === undefined
+        : loaded.status === Status.hit && this.#usableIn(loaded) === undefined;
+      return mustForce ? this.#loads.force(key, rules.hardTimeoutMs) : loaded;
+    });
+    this.#stopSharingTakeover = takeovers.add(name, fromMs, answer);
+    return answer;
+  }
+
+  /** Whether the call's timeout ends its wait for this load, instead of failing the call. */
+  #takesOverAtTimeout(loaded: Loaded): boolean {
+    const { key, rules } = this.#task;
+    if (loaded.status !== Status.others || this.#hasTakenOver || rules.whenUnavailable === "throw")
+      return false;
+    return this.#loads.ownLifeMsOf(key, loaded) === undefined;
+  }
+
+  get #timeoutAtMs(): number {
+    return this.#timeoutFromMs + (this.#task.rules.timeoutMs ?? Infinity);
+  }
+
   /** Settles like `work`, or with the result of `onTimeout` after the caller's timeout. Doesn't cancel the work. */
-  #withTimeout<T>(work: Promise<T>, onTimeout: () => T, fromMs = this.#start.askedAtMs): Promise<T> {
-    const { timeoutMs } = this.#rules;
-    if (timeoutMs === undefined) return work;
-    return raceTimeout(
-      this.#runtime,
-      work,
-      Math.max(fromMs + timeoutMs - this.#runtime.monotonicMs(), 0),
-      onTimeout,
-    );
+  #withTimeout<T>(work: Promise<T>, onTimeout: () => T): Promise<T> {
+    return this.#until(this.#timeoutAtMs, work, onTimeout);
+  }
+
+  #until<T>(atMs: number, work: Promise<T>, onTimeout: () => T): Promise<T> {
+    if (atMs === Infinity) return work;
+    return raceTimeout(this.#runtime, work, Math.max(atMs - this.#runtime.monotonicMs(), 0), onTimeout);
   }
 
   #throwTimeout(what = "the value was not loaded"): never {
-    throw new RingcacheError("DEADLINE_EXCEEDED", `${what} within ${this.#rules.timeoutMs} ms`);
+    throw new RingcacheError("DEADLINE_EXCEEDED", `${what} within ${this.#task.rules.timeoutMs} ms`);
   }
 
-  #reportError(error: unknown, reason: ErrorContext["reason"]): void {
-    const { namespace } = this.#scope;
-    const { onError } = this.#rules;
-    if (onError !== undefined) void callErrorHandler(onError, error, { key: this.#name, namespace, reason });
+  /** The reply's entry, if this call may return it. A forced refresh never answers with the previous value. */
+  #usableIn({ found }: Loaded): Found | undefined {
+    const { rules, tags } = this.#task;
+    return found !== undefined && !rules.forceFresh && satisfies(found, tags) ? found : undefined;
   }
 
-  /** Acts on the owner's reply. Returns undefined if the request must be repeated. */
-  async #handleReply(
-    loaded: Loaded,
-    untilMs: number,
-  ): Promise<{ readonly value: V | undefined } | undefined> {
+  async #handleReply(loaded: Loaded): Promise<Step<V>> {
     const { status, token } = loaded;
+    const { revalidate, softTimeoutMs } = this.#task.rules;
     refuseLock(loaded.found);
-    // A forced refresh never answers with the previous value.
-    const found = this.#rules.forceFresh ? undefined : loaded.found;
-    if (status === Status.hit) return await this.#decodeHit(found!);
+    const found = this.#usableIn(loaded);
+    // An owner of 0.9.0 answers with any fresh entry.
+    if (status === Status.hit) return found === undefined ? "takeOver" : await this.#decodeHit(found);
     if (status === Status.full) return { value: await this.#loadLocally("too many loads are in progress") };
-    if (status !== Status.granted && status !== Status.others) return undefined;
-    const isLoader = status === Status.granted;
-    const loading = isLoader ? this.#runSharedLoad(token, loaded.found) : undefined;
-    const mayUse = found !== undefined && (!found.isStale || this.#rules.revalidate === "background");
-    if (mayUse || (found !== undefined && token.id === 0)) return { value: await this.#useCached(found) };
-    const outcome = await this.#withSoftTimeout(loading ?? this.#wait(loaded, untilMs), found);
-    if (outcome.kind === "again" || this.#claimRetry(outcome, loaded)) return undefined;
-    if (outcome.kind === "unshared") return { value: await this.#loadUnshared() };
-    if (outcome.kind === "softTimeout" || (outcome.kind === "failed" && found !== undefined)) {
-      return { value: await this.#useCached(found!) };
+    if (status !== Status.granted && status !== Status.others) return "again";
+    const loading = status === Status.granted ? this.#own.runShared(token, loaded.found) : undefined;
+    if (found !== undefined && (!found.isStale || revalidate === "background" || token.id === 0))
+      return { value: await this.#useCached(found) };
+    // After the soft timeout, the stale value is served while the factory keeps running.
+    const softAtMs =
+      found === undefined ? Infinity : this.#runtime.monotonicMs() + (softTimeoutMs ?? Infinity);
+    const awaited = this.#until<WaitEnd<V>>(softAtMs, loading ?? this.#wait(loaded), () => ({
+      kind: "softTimeout",
+    }));
+    return await this.#handleOutcome(await awaited, found);
+  }
+
+  async #handleOutcome(outcome: WaitEnd<V>, stale: Found | undefined): Promise<Step<V>> {
+    const { scope, tags } = this.#task;
+    switch (outcome.kind) {
+      case "again":
+      case "unshared":
+        return outcome.kind;
+      case "softTimeout":
+        return { value: await this.#useCached(stale!) };
+      case "overdue":
+        // A nested load that has used up its share of the time continues without the cluster.
+        return this.#isNested && this.#untilMs <= this.#timeoutAtMs ? this.#stopWaiting() : "takeOver";
+      case "failed":
+      case "failedElsewhere":
+        if (stale !== undefined && outcome.keepsStale) return { value: await this.#useCached(stale) };
+        if (outcome.kind === "failedElsewhere") return "takeOver";
+        break;
+      case "found":
+        if (!satisfies(outcome.found, tags)) return "takeOver";
+        break;
+      case "nothing":
+        if (outcome.version !== scope.codec.version.text) return "takeOver";
     }
-    this.#scope.counts.misses++;
+    scope.counts.misses++;
     return { value: outcome.kind === "value" ? outcome.value : await this.#unwrapOutcome(outcome) };
   }
 
-  /**
-   * Whether to retry after another caller's load failed. An error such as "not found" is outdated if an invalidation
-   * came between that load's start and this call. One retry suffices: the next load begins after this call.
-   */
-  #claimRetry({ kind }: LoadResult<V> | SoftTimeout, { isLate, found }: Loaded): boolean {
-    if (kind !== "failed" || !isLate || found !== undefined || this.#hasRetriedFailure) return false;
-    this.#hasRetriedFailure = true;
-    return true;
+  #stopWaiting(): "again" {
+    this.#untilMs = 0;
+    return "again";
   }
 
   /** Returns the value of another caller's load, or throws its error. */
@@ -207,270 +287,110 @@ export class KeyLoad<V> {
     return undefined;
   }
 
-  /** Decodes a hit. A value that can't be decoded is removed, and undefined is returned so that it is loaded again. */
-  async #decodeHit(found: Found): Promise<{ readonly value: V | undefined } | undefined> {
+  /** Decodes a hit. A value that can't be decoded is removed, so that it is loaded again. */
+  async #decodeHit(found: Found): Promise<Step<V>> {
     try {
       return { value: await this.#useCached(found) };
     } catch (error) {
-      this.#reportError(error, "decode");
-      const { host, counts, prefix } = this.#scope;
-      loadStateOf(host).unstored.addUndecodable(counts, prefix + this.#name, found.version.lsn, error);
-      await this.#loads.removeIfUnchanged(this.#key, found);
-      return undefined;
+      this.#own.reportError(error, "decode");
+      const { scope, name, key } = this.#task;
+      loadStateOf(scope.host).unstored.addUndecodable(
+        scope.counts,
+        scope.prefix + name,
+        found.version.lsn,
+        error,
+      );
+      await this.#loads.removeIfUnchanged(key, found);
+      return "again";
     }
   }
 
-  #wait(loaded: Loaded, untilMs: number): Promise<LoadResult<V>> {
-    this.#scope.counts.waits++;
+  #wait(loaded: Loaded): Promise<WaitEnd<V>> {
+    const { scope, key, rules, tags } = this.#task;
+    scope.counts.waits++;
     this.#start.onWait?.();
     const again = (): LoadResult<V> => ({ kind: "again" });
     this.#firstAwaited ??= loaded.token;
     const first = this.#firstAwaited;
     const others = this.#loads
-      .waitFor(this.#key, loaded)
+      .waitFor(key, tags, loaded)
       .then((done) => (isValidAfter(done, first) ? done : again()), again);
-    return raceTimeout(this.#runtime, others, Math.max(untilMs - this.#runtime.monotonicMs(), 1), again);
-  }
-
-  /**
-   * If there is a stale value, stops waiting at the soft timeout so that it can be served. The factory keeps running.
-   */
-  #withSoftTimeout(
-    loading: Promise<LoadResult<V>>,
-    found: Found | undefined,
-  ): Promise<LoadResult<V> | SoftTimeout> {
-    const { softTimeoutMs } = this.#rules;
-    if (found === undefined || softTimeoutMs === undefined) return loading;
-    return raceTimeout<LoadResult<V> | SoftTimeout>(this.#runtime, loading, softTimeoutMs, () => ({
-      kind: "softTimeout",
-    }));
-  }
-
-  /** Runs the factory on behalf of all callers. Never rejects. */
-  #runSharedLoad(token: Token, found: Found | undefined): Promise<LoadResult<V>> {
-    const loading = this.#loadAndStore(token, found);
-    const shared = loading.then((done): LoadOutcome | Promise<LoadOutcome> => {
-      if (done.kind === "failed" && this.#start.signal?.aborted) return { kind: "again" };
-      if (done.kind !== "value") return done;
-      // Local waiters get the encoded value and decode it themselves, so that callers never share an object.
-      return done.found === undefined
-        ? { kind: "unshared" }
-        : { kind: "found", found: done.found, onlyBefore: done.onlyBefore };
-    });
-    this.#loads.registerLoad(this.#key, token, shared);
-    return loading;
-  }
-
-  async #loadAndStore(token: Token, found: Found | undefined): Promise<LoadResult<V>> {
-    const { forceFresh, retryAfterMs } = this.#rules;
-    const call = await this.#newCall(found);
-    const limit = (): SharingLimit =>
-      this.#isConfirmed || call.basis === Basis.source ? {} : { onlyBefore: token };
-    let value: V | undefined;
-    try {
-      value = await this.#runFactory(call);
-    } catch (thrown) {
-      const error = thrown as RingcacheError;
-      if (this.#start.signal?.aborted) {
-        await this.#loads.abandon(this.#key, token, { outcome: "declined" }).catch(ignored);
-        return { kind: "failed", error };
-      }
-      if (found !== undefined && !forceFresh) this.#reportError(error, "factory");
-      this.#isConfirmed = await this.#loads
-        .fail(this.#key, token, error, retryAfterMs, call.basis)
-        .catch(() => false);
-      return { kind: "failed", error, ...limit() };
-    }
-    this.#result = { value };
-    this.#isOldValueHandled = call.isSkipped;
-    const stored = await this.#store(call, token, value, found).catch(async (error: unknown) => {
-      // The caller still gets its value.
-      this.#reportUnstored(error);
-      this.#reportError(error, "store");
-      await this.#loads
-        .abandon(this.#key, token, { outcome: "refused", message: messageOf(error) })
-        .catch(ignored);
-      return undefined;
-    });
-    if (found !== undefined && !this.#isOldValueHandled && (value === undefined || call.isExpired))
-      await this.#loads.removeIfUnchanged(this.#key, found).catch(ignored);
-    if (value === undefined) return { kind: "nothing", ...limit() };
-    return { kind: "value", value, found: stored, ...limit() };
-  }
-
-  /** Completes the load at the owner. Returns the encoded value if callers in this process may share it. */
-  async #store(
-    call: FactoryCall<V>,
-    token: Token,
-    value: V | undefined,
-    previous: Found | undefined,
-  ): Promise<Found | undefined> {
-    const { forceFresh, negativeTtlMs } = this.#rules;
-    const { basis } = call;
-    const changesNothing =
-      value === undefined && previous === undefined && negativeTtlMs === 0 && !forceFresh;
-    if (call.isSkipped || changesNothing || (call.isExpired && value !== undefined)) {
-      const outcome = value === undefined ? "nothing" : "refused";
-      this.#isConfirmed = await this.#loads.abandon(this.#key, token, { outcome, basis });
-      return undefined;
-    }
-    const put = call.putFor(this.#rules.entry, negativeTtlMs, value, this.#runtime);
-    const encoded =
-      value === undefined ? noValue : await this.#scope.codec.encodeForStorage(value, call.encoded);
-    const flags = encoded.flags | (put.flags ?? 0);
-    const { bytes, plainBytes } = encoded;
-    // Negative entries are never exempt from eviction.
-    const isExempt = this.#scope.policy.evict === false && value !== undefined;
-    const { stored, since } = await this.#loads.complete(
-      this.#key,
-      putOf(this.#key, bytes, { ...put, flags, plainBytes, token, basis, isDated: true, isExempt }),
-    );
-    this.#isConfirmed = stored;
-    this.#isOldValueHandled = stored || since !== 0;
-    return loadedEntryOf(bytes, flags, plainBytes, basis);
+    // A load of this process ends by its own timeout, and repeating it would meet the same obstacle.
+    const endsInTime =
+      !this.#isNested && (this.#loads.ownLifeMsOf(key, loaded) ?? Infinity) <= rules.hardTimeoutMs;
+    const untilMs = this.#takesOverAtTimeout(loaded)
+      ? Math.min(this.#untilMs, this.#timeoutAtMs)
+      : this.#untilMs;
+    return this.#until<WaitEnd<V>>(endsInTime ? Infinity : untilMs, others, () => ({ kind: "overdue" }));
   }
 
   /** Loads the value without the cache, which `error` has made unavailable. */
   async #fallBack(error: RingcacheError): Promise<V | undefined> {
-    if (this.#rules.whenUnavailable === "throw") throw error;
-    this.#reportError(error, "unavailable");
+    if (this.#task.rules.whenUnavailable === "throw") throw error;
+    this.#own.reportError(error, "unavailable");
     // A load that began before this call may return outdated data, and one load per caller would stampede the source.
     // So callers wait for the running load to end, and share the next one.
-    const running = this.#loads.localLoad(this.#key, Number.NEGATIVE_INFINITY);
-    if (running !== undefined && this.#loads.localLoad(this.#key, this.#start.askedAtMs) === undefined) {
+    const running = this.#localLoadSince(Number.NEGATIVE_INFINITY);
+    if (running !== undefined && this.#localLoadSince(this.#start.askedAtMs) === undefined) {
       this.#start.onWait?.();
-      await this.#withTimeout<unknown>(this.#unlessDeadlocked(running), ignored);
+      await this.#withTimeout<unknown>(this.#unlessDeadlocked(running), () => {});
     }
-    // The timeout restarts: the cache may have used all of it.
-    return await this.#withTimeout(
-      this.#loadLocally(error),
-      () => this.#throwTimeout(),
-      this.#runtime.monotonicMs(),
-    );
+    // The cache may have used all of the timeout.
+    this.#timeoutFromMs = this.#runtime.monotonicMs();
+    return await this.#withTimeout(this.#loadLocally(error), () => this.#throwTimeout());
+  }
+
+  /** The name under which loads without the cluster are shared. They store nothing, so only their version matters. */
+  get #localName(): string {
+    return loadNameOf(this.#task.key, this.#task.scope.requiredTags());
+  }
+
+  #localLoadSince(sinceMs: number): Promise<LoadOutcome> | undefined {
+    return this.#loads.localLoads.since(this.#localName, sinceMs);
   }
 
   /** Loads without the cluster. The value isn't stored, but is shared with local calls that began before the load. */
   async #loadLocally(why: unknown): Promise<V | undefined> {
-    const other = this.#loads.localLoad(this.#key, this.#start.askedAtMs);
-    if (other !== undefined) {
-      this.#scope.counts.waits++;
-      this.#start.onWait?.();
-      const outcome = await this.#unlessDeadlocked(other);
-      if (outcome.kind === "unshared") return await this.#loadUnshared();
-      this.#scope.counts.misses++;
-      return await this.#unwrapOutcome(outcome);
+    const other = this.#localLoadSince(this.#start.askedAtMs);
+    if (other === undefined) {
+      const fromMs = this.#runtime.monotonicMs();
+      const { value, outcome } = this.#own.runLocally(why);
+      void outcome.then(this.#loads.localLoads.add(this.#localName, fromMs, outcome));
+      return await value;
     }
-    const fromMs = this.#runtime.monotonicMs();
-    const call = new FactoryCall<V>(this.#name, undefined);
-    const loading = this.#loadUnshared(call);
-    const shared = async (value: V | undefined): Promise<LoadOutcome> => {
-      if (call.isSkipped || call.isExpired) return { kind: "unshared" };
-      if (value === undefined) return { kind: "nothing" };
-      this.#reportUnstored(why);
-      const { bytes, flags, plainBytes } = await this.#scope.codec.encodeForStorage(value, call.encoded);
-      return { kind: "found", found: loadedEntryOf(bytes, flags, plainBytes, call.basis) };
-    };
-    const failed = (error: RingcacheError): LoadOutcome =>
-      this.#start.signal?.aborted ? { kind: "unshared" } : { kind: "failed", error };
-    const outcome = loading.then(
-      (value) => shared(value).catch((): LoadOutcome => ({ kind: "unshared" })),
-      failed,
-    );
-    this.#loads.registerLocalLoad(this.#key, fromMs, outcome);
-    return await loading;
+    const { counts } = this.#task.scope;
+    counts.waits++;
+    this.#start.onWait?.();
+    const outcome = await this.#unlessDeadlocked(other);
+    if (outcome.kind === "unshared") return await this.#own.runUnshared();
+    counts.misses++;
+    return await this.#unwrapOutcome(outcome);
   }
 
   /** Limits a nested load's wait, because two factories may be waiting for each other's key. */
   #unlessDeadlocked(other: Promise<LoadOutcome>): Promise<LoadOutcome> {
-    if (this.#nestedUntilMs === undefined) return other;
-    return raceTimeout(this.#runtime, other, this.#nestedUntilMs - this.#runtime.monotonicMs(), () => ({
+    return this.#until<LoadOutcome>(this.#isNested ? this.#untilMs : Infinity, other, () => ({
       kind: "unshared",
     }));
-  }
-
-  /** Runs the factory for this caller only. */
-  async #loadUnshared(call = new FactoryCall<V>(this.#name, undefined)): Promise<V | undefined> {
-    this.#scope.counts.misses++;
-    const value = await this.#runFactory(call);
-    this.#isOldValueHandled = call.isSkipped;
-    return value;
-  }
-
-  async #newCall(found: Found | undefined): Promise<FactoryCall<V>> {
-    if (found === undefined || (found.flags & Flag.nothing) !== 0)
-      return new FactoryCall<V>(this.#name, undefined);
-    try {
-      const value = await this.#decode(found);
-      return new FactoryCall<V>(this.#name, { value, ageMs: found.ageMs ?? 0 }, found.tags);
-    } catch {
-      // Ignore a value that was written with another serializer.
-      return new FactoryCall<V>(this.#name, undefined);
-    }
-  }
-
-  #runFactory(call: FactoryCall<V>): Promise<V | undefined> {
-    const { hardTimeoutMs } = this.#rules;
-    const startedAtMs = this.#runtime.monotonicMs();
-    const own = {
-      clusterId: this.#loads.clusterId,
-      key: this.#key,
-      call,
-      startedAtMs,
-      untilMs: startedAtMs + hardTimeoutMs,
-      isFinished: false,
-    };
-    this.#scope.counts.loads++;
-    const loading = runFactory(own, () => call.invoke(this.#factory, this.#runtime, hardTimeoutMs));
-    loading.catch(() => this.#scope.counts.failedLoads++);
-    return loading.then((value) =>
-      value === undefined || call.isSkipped ? value : this.#asCached(call, value),
-    );
-  }
-
-  /** The value as later callers get it. One that can't be cached is returned as it is, and storing it reports why. */
-  #asCached(call: FactoryCall<V>, value: V): V {
-    const { codec } = this.#scope;
-    try {
-      call.encoded = codec.encode(value);
-      return codec.decodeRetained(call.encoded.bytes, this.#name);
-    } catch {
-      return value;
-    }
   }
 
   /** Returns the cached value, and counts it as a hit or a stale read. */
   async #useCached(found: Found): Promise<V | undefined> {
     const value = await this.#valueOf(found);
-    if (found.isStale) this.#scope.counts.stale++;
-    else this.#scope.counts.hits++;
+    if (found.isStale) this.#task.scope.counts.stale++;
+    else this.#task.scope.counts.hits++;
     return value;
   }
 
   async #valueOf(found: Found): Promise<V | undefined> {
+    const { scope, name } = this.#task;
     if (found.isStale) recordRead(Basis.stale);
-    return (found.flags & Flag.nothing) !== 0 ? undefined : await this.#decode(found);
-  }
-
-  #decode(found: Found): V | Promise<V> {
-    if (this.#nearRead === undefined) return this.#scope.codec.decodeFound(found, this.#name);
-    return this.#scope.near!.keep(this.#name, this.#nearRead, found);
-  }
-
-  /** Counts and logs a loaded value that could not be stored in the cluster. */
-  #reportUnstored(why: unknown): void {
-    const { host, counts } = this.#scope;
-    if (this.#start.bypassedBy === undefined) loadStateOf(host).unstored.add(counts, why);
-    else counts.unstored++;
+    if (isNegative(found)) return undefined;
+    return await (this.#nearRead
+      ? scope.near!.keep(name, this.#nearRead, found)
+      : scope.codec.decodeFound(found, name));
   }
 }
-
-interface SoftTimeout {
-  readonly kind: "softTimeout";
-}
-
-type LoadResult<V> =
-  | LoadOutcome
-  | (SharingLimit & { readonly kind: "value"; readonly value: V; readonly found: Found | undefined });
 
 /** Whether the outcome is valid for a call that arrived during the load `first`. */
 function isValidAfter({ onlyBefore: load }: SharingLimit, first: Token): boolean {
@@ -479,16 +399,6 @@ function isValidAfter({ onlyBefore: load }: SharingLimit, first: Token): boolean
     ? load.id > first.id
     : load.ownershipEpoch > first.ownershipEpoch;
 }
-
-const noValue: Encoded = { bytes: Buffer.alloc(0), flags: 0, plainBytes: 0 };
-
-function loadedEntryOf(value: Buffer, flags: number, plainBytes: number, basis: Basis): Found {
-  const version = { since: 0, lsn: 0 };
-  const times = { ttlMs: 0, ageMs: 0, lifeMs: 0, idleMs: 0, staleMs: 0 };
-  return { value, flags, plainBytes, version, isStale: basis === Basis.stale, tags: [], ...times };
-}
-
-function ignored(): void {}
 
 /** Continues a `getOrSet` that found no fresh value. */
 export async function load<V>(

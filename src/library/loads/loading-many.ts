@@ -67,6 +67,10 @@ class LoadBatcher<V> {
       this.markDecided(context.key);
     });
 
+  markUndecided(key: string): void {
+    this.#undecided.add(key);
+  }
+
   /** Records that it is now known whether this process loads the key. */
   markDecided(key: string): void {
     this.#undecided.delete(key);
@@ -158,7 +162,8 @@ export async function getOrSetMany<V>(
         const error = found.errors.get(key);
         if (error instanceof RingcacheError && error.code === "WRONG_TYPE") throw error;
         const onWait = (): void => batcher.markDecided(key);
-        const start = { askedAtMs, first: reads.get(key), signal: options.signal, onWait };
+        const onTakeover = (): void => batcher.markUndecided(key);
+        const start = { askedAtMs, first: reads.get(key), signal: options.signal, onWait, onTakeover };
         return await new KeyLoad(scope, key, batcher.loadKey, rules, start).run();
       } finally {
         batcher.markDecided(key);

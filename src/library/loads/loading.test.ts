@@ -138,7 +138,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     expect(await b().getOrSet("stale", () => "three", options)).toBe("two");
   });
 
-  test("without a stale value, a factory's failure rejects all waiters, and the next caller retries", async () => {
+  test("without a stale value, a factory's failure rejects the waiters of its process, and the next caller retries", async () => {
     const gate = held(undefined);
     const failing = async (): Promise<string> => {
       await gate.factory();
@@ -146,14 +146,14 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     };
     const first = a().getOrSet("fails", failing);
     await until(() => gate.count > 0);
-    const second = b().getOrSet("fails", () => "not asked");
+    const second = a().getOrSet("fails", () => "not asked");
     const failed = { code: "FACTORY_FAILED", message: expect.stringContaining("no database") };
     const both = Promise.all([
       expect(first).rejects.toMatchObject({ ...failed, cause: new Error("no database") }),
       expect(second).rejects.toMatchObject(failed),
     ]);
     // Requests between two nodes are handled in order, so after these reads the second caller is waiting.
-    for (let i = 0; i < 5; i++) await b().get("fails");
+    for (let i = 0; i < 5; i++) await a().get("fails");
     gate.open();
     await both;
     expect(await b().getOrSet("fails", () => "now")).toBe("now");
@@ -233,9 +233,9 @@ describe.each(entryPoints)("$name", (entryPoint) => {
   });
 
   test("getOrSetMany loads the missing keys in one factory call, and waits for keys that others are loading", async () => {
-    await a().set("many 0", "there");
+    await a().set("many 0", "there", { tags: ["many"] });
     const other = held("by another");
-    const first = b().getOrSet("many 1", () => other.factory());
+    const first = b().getOrSet("many 1", () => other.factory(), { tags: ["many"] });
     await until(() => other.count > 0);
     const asked: (readonly string[])[] = [];
     const names = Array.from({ length: 30 }, (_, i) => `many ${i}`);

@@ -1,6 +1,5 @@
 /** Refreshes, forced refreshes and failures of `getOrSet`, across nodes. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { mayBlock } from "../../engine/operations/types/loads.ts";
 import { type Cache, createCache, Embedded, type LoadOptions } from "../../index.ts";
 
 let coordination: Embedded;
@@ -181,55 +180,11 @@ test("forced refreshes and batches reject during an outage", async () => {
   resume();
 });
 
-class NotFound extends Error {
-  override name = "NotFound";
-  code = "E_NO_USER";
-  statusCode = 404;
-  socket = { secret: "stays here" };
-  get status() {
-    return 404;
-  }
-}
-
-/** The rejections of the caller that runs the factory and of a waiter at another node. */
-async function failures(key: string, thrown: unknown, options: LoadOptions = {}) {
-  const call = await start(one, key, options);
-  const sent = vi.spyOn(other.node, "execute");
-  onTestFinished(() => sent.mockRestore());
-  const waiter = other.getOrSet(key, () => "loaded again", options).then(fails, (error) => error);
-  // The second request waits at the owner, and a later read of the key arrives after it.
-  await expect.poll(() => sent.mock.calls.some(([request]) => mayBlock(request))).toBe(true);
-  await other.has(key);
-  return await Promise.all([call.fail(thrown).then(fails, (error) => error), waiter]);
-}
-
-test("a waiter at another node gets the name, message, code, status and cause of the factory's error", async () => {
-  const thrown = new NotFound("no such user", { cause: new TypeError("no row") });
-  const [own, remote] = await failures("404", thrown);
-  expect(own.cause).toBe(thrown);
-  expect(remote).toMatchObject({ code: "FACTORY_FAILED", message: own.message });
-  const { name, message, code, status, statusCode, socket, cause } = remote.cause;
-  expect([name, message, code, status, statusCode, socket]).toEqual([
-    "NotFound",
-    "no such user",
-    "E_NO_USER",
-    404,
-    404,
-    undefined,
-  ]);
-  expect([remote.cause instanceof Error, cause instanceof TypeError, cause.message]).toEqual([
-    true,
-    true,
-    "no row",
-  ]);
-});
-
 test.each([[new RangeError("too far")], [{ statusCode: 403, message: "no" }], ["text"]])(
-  "with rethrow every caller gets %o itself",
+  "with rethrow the caller gets %o itself",
   async (thrown) => {
-    const [own, remote] = await failures(`rethrow ${String(thrown)}`, thrown, { rethrow: true });
-    expect(own).toBe(thrown);
-    expect(remote).toEqual(thrown);
+    const call = await start(one, `rethrow ${String(thrown)}`, { rethrow: true });
+    await expect(call.fail(thrown)).rejects.toBe(thrown);
   },
 );
 

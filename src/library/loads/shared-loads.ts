@@ -3,41 +3,39 @@
  * Local callers of the same key share one request and one wait.
  */
 
-import { RingcacheError } from "../../base/errors.ts";
+import type { RingcacheError } from "../../base/errors.ts";
 import { microtask } from "../../base/runtime.ts";
 import { nameOf } from "../../engine/keyspace/key-name.ts";
 import { Code, type Operation, ofKey, type Request } from "../../engine/keyspace/operation.ts";
+import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
-import {
-  copyOfFound,
-  type Found,
-  removalOf,
-  storedOf,
-  wasRemoved,
-} from "../../engine/operations/types/entries.ts";
+import { type Found, removalOf, storedOf, wasRemoved } from "../../engine/operations/types/entries.ts";
 import { type Basis, Status, type Token } from "../../engine/operations/types/load-completion.ts";
 import {
   type Abandonment,
   abandonOf,
+  copyOfLoaded,
   type Loaded,
   type LoadRequest,
-  loadedOf,
   loadOf,
 } from "../../engine/operations/types/loads.ts";
-import { decodeThrown, encodeThrown } from "../encoding/thrown.ts";
 import { type CallOptions, isOne } from "../options/calls.ts";
 import type { Host } from "../requests/host.ts";
 import { send } from "../requests/send.ts";
+import { StartedWork } from "./started-work.ts";
 
 /**
  * The result of waiting for a load. `again` means that no result arrived, and the caller must repeat its request.
- * `unshared` means that the load can't be shared, and the caller must run the factory itself.
+ * `unshared` means that the load can't be shared, and the caller must run the factory itself. Only a failure in
+ * this process has an error. `keepsStale` says whether the previous value may cover the failure.
  */
 export type LoadOutcome = SharingLimit &
   (
     | { readonly kind: "found"; readonly found: Found }
-    | { readonly kind: "nothing" | "again" | "unshared" }
-    | { readonly kind: "failed"; readonly error: RingcacheError }
+    | { readonly kind: "nothing"; readonly version: string }
+    | { readonly kind: "again" | "unshared" }
+    | { readonly kind: "failed"; readonly error: RingcacheError; readonly keepsStale: boolean }
+    | { readonly kind: "failedElsewhere"; readonly keepsStale: boolean }
   );
 
 export interface SharingLimit {
@@ -50,13 +48,13 @@ const waitMs = 2_000;
 const waitSeconds = 10;
 
 export class SharedLoads {
+  /** The loads that this process runs without the cluster and, below, its requests to take over. By {@link loadNameOf}. */
+  readonly localLoads: StartedWork<LoadOutcome> = new StartedWork();
+  readonly takeovers: StartedWork<Loaded> = new StartedWork();
   readonly #host: Host;
+  /** The loads that this process runs with a token, and their timeouts. */
+  readonly #ownLoads = new Map<string, { readonly outcome: Promise<LoadOutcome>; readonly lifeMs: number }>();
   readonly #waits = new Map<string, Promise<LoadOutcome>>();
-  /** The loads that this process is running without the cluster, by key, with their start times. */
-  readonly #localLoads = new Map<
-    string,
-    { readonly fromMs: number; readonly outcome: Promise<LoadOutcome> }
-  >();
   /** Load requests that later callers may still join. Each is removed in the next microtask. */
   readonly #requests = new Map<string, Promise<Loaded>>();
   #calls = 0;
@@ -80,10 +78,16 @@ export class SharedLoads {
    * Asks the owner for the value or the right to load it, without waiting for another load. Simultaneous
    * callers share one request, and only the first may get the right to load.
    */
-  request(key: Buffer, lifeMs: number, eager: number, reader?: number): Promise<Loaded> {
+  request(
+    key: Buffer,
+    tags: readonly Buffer[],
+    lifeMs: number,
+    eager: number,
+    reader?: number,
+  ): Promise<Loaded> {
     if (this.#host.handle.joining !== undefined)
-      return this.#joined(key).then(() => this.request(key, lifeMs, eager));
-    const name = `${lifeMs}:${eager}:${nameOf({ buffer: key })}`;
+      return this.#joined(key).then(() => this.request(key, tags, lifeMs, eager));
+    const name = `${lifeMs}:${eager}:${loadNameOf(key, tags)}`;
     const asked = this.#requests.get(name);
     if (asked !== undefined) return asked.then(asWaiter);
     const answer = this.#sendLoad(key, {
@@ -93,6 +97,7 @@ export class SharedLoads {
       eager,
       waitsForLoad: false,
       reader,
+      tags,
     });
     this.#requests.set(name, answer);
     // Code that learns of a write from now on runs after this microtask, so it can't join a read that
@@ -127,40 +132,28 @@ export class SharedLoads {
       .catch(() => {});
   }
 
-  /** Waits for the result of the load with this token. All local waiters share one request. */
-  waitFor(key: Buffer, { token, isLate }: Loaded): Promise<LoadOutcome> {
-    const name = waitKeyOf(key, token, isLate);
+  /** Waits for the result of the load that the reply names. All local waiters with the same tags share one request. */
+  waitFor(key: Buffer, tags: readonly Buffer[], { token, isLate }: Loaded): Promise<LoadOutcome> {
+    const own = this.#ownLoads.get(waitKeyOf(loadNameOf(key), token, isLate));
+    if (own !== undefined) return own.outcome;
+    const name = waitKeyOf(loadNameOf(key, tags), token, isLate);
     let wait = this.#waits.get(name);
     if (wait === undefined) {
-      wait = this.#waitAtOwner(key).finally(() => this.#waits.delete(name));
+      wait = this.#waitAtOwner(key, tags).finally(() => this.#waits.delete(name));
       this.#waits.set(name, wait);
     }
     return wait;
   }
 
   /** Registers a load that this process runs, so that local waiters need no request to the owner. */
-  registerLoad(key: Buffer, token: Token, loading: Promise<LoadOutcome>): void {
-    const name = waitKeyOf(key, token);
-    this.#waits.set(
-      name,
-      loading.finally(() => this.#waits.delete(name)),
-    );
+  registerLoad(key: Buffer, token: Token, loading: Promise<LoadOutcome>, lifeMs: number): void {
+    const name = waitKeyOf(loadNameOf(key), token);
+    this.#ownLoads.set(name, { outcome: loading.finally(() => this.#ownLoads.delete(name)), lifeMs });
   }
 
-  /** Returns the key's load without the cluster, if one is running that started at or after `sinceMs`. */
-  localLoad(key: Buffer, sinceMs: number): Promise<LoadOutcome> | undefined {
-    const one = this.#localLoads.get(nameOf({ buffer: key }));
-    return one !== undefined && one.fromMs >= sinceMs ? one.outcome : undefined;
-  }
-
-  /** Registers a load that this process runs without the cluster. `outcome` must never reject. */
-  registerLocalLoad(key: Buffer, fromMs: number, outcome: Promise<LoadOutcome>): void {
-    const name = nameOf({ buffer: key });
-    const one = { fromMs, outcome };
-    this.#localLoads.set(name, one);
-    void outcome.then(() => {
-      if (this.#localLoads.get(name) === one) this.#localLoads.delete(name);
-    });
+  /** The timeout of the load that the reply names, if this process runs it and the caller may share it directly. */
+  ownLifeMsOf(key: Buffer, { token, isLate }: Loaded): number | undefined {
+    return this.#ownLoads.get(waitKeyOf(loadNameOf(key), token, isLate))?.lifeMs;
   }
 
   /** Completes the load by sending its value to the owner. For the result, see `completeLoad`. */
@@ -180,9 +173,10 @@ export class SharedLoads {
   }
 
   /** Reports the factory's failure to the owner. For `backoffMs`, see {@link Abandonment}. */
-  fail(key: Buffer, token: Token, error: RingcacheError, backoffMs: number, basis: Basis): Promise<boolean> {
-    const cause = error.cause === undefined ? undefined : encodeThrown(error.cause);
-    return this.abandon(key, token, { outcome: "failed", message: error.message, cause, backoffMs, basis });
+  fail(key: Buffer, token: Token, backoffMs: number, basis: Basis): Promise<boolean> {
+    // A waiter of 0.9.0 would throw an error without its cause. After `declined`, it asks for the token instead.
+    const outcome = this.#host.hasLevel10 ? "failed" : "declined";
+    return this.abandon(key, token, { outcome, backoffMs, basis });
   }
 
   /** Resolves with true if the owner confirms that the load overlaps no removal. */
@@ -190,9 +184,9 @@ export class SharedLoads {
     return this.#sendGuarded(key, abandonOf(key, token, abandonment), isOne);
   }
 
-  async #waitAtOwner(key: Buffer): Promise<LoadOutcome> {
-    const waiting = { call: this.nextCall(), lifeMs: 0, waitMs, eager: 0, waitsForLoad: true };
-    const { status, token, found, message, cause } = await this.#sendLoad(key, waiting, {
+  async #waitAtOwner(key: Buffer, tags: readonly Buffer[]): Promise<LoadOutcome> {
+    const waiting = { call: this.nextCall(), lifeMs: 0, waitMs, eager: 0, waitsForLoad: true, tags };
+    const { status, token, found, message } = await this.#sendLoad(key, waiting, {
       timeout: waitSeconds,
     });
     const onlyBefore = token.id === 0 ? undefined : token;
@@ -201,12 +195,12 @@ export class SharedLoads {
       case Status.made:
         return { kind: "found", found: found!, onlyBefore };
       case Status.nothing:
-        return { kind: "nothing", onlyBefore };
+        return { kind: "nothing", version: message, onlyBefore };
       case Status.failed:
         return {
-          kind: "failed",
+          kind: "failedElsewhere",
+          keepsStale: found !== undefined && satisfies(found, tags),
           onlyBefore,
-          error: new RingcacheError("FACTORY_FAILED", message, { cause: cause && decodeThrown(cause) }),
         };
       case Status.full:
         return { kind: "unshared" };
@@ -234,17 +228,17 @@ export class SharedLoads {
   }
 }
 
-/** Like {@link loadedOf}, but copies the entry's bytes, so that the caller may keep them. */
-export function copyOfLoaded(result: Result): Loaded {
-  const { found, ...loaded } = loadedOf(result);
-  return { ...loaded, found: found && copyOfFound(found) };
-}
-
 /** Adapts a reply for the callers that joined its request: they wait for a load granted to the first caller. */
-function asWaiter(loaded: Loaded): Loaded {
+export function asWaiter(loaded: Loaded): Loaded {
   return loaded.status === Status.granted ? { ...loaded, status: Status.others } : loaded;
 }
 
-function waitKeyOf(key: Buffer, { ownershipEpoch, id }: Token, isLate = false): string {
-  return `${ownershipEpoch}:${id}:${isLate}:${nameOf({ buffer: key })}`;
+/** Identifies the loads of a key that require these tags. */
+export function loadNameOf(key: Buffer, tags: readonly Buffer[] = []): string {
+  const names = tags.map((tag) => `${tag.length}:${nameOf({ buffer: tag })}`);
+  return `${names.join("")}:${nameOf({ buffer: key })}`;
+}
+
+function waitKeyOf(name: string, { ownershipEpoch, id }: Token, isLate = false): string {
+  return `${ownershipEpoch}:${id}:${isLate}:${name}`;
 }

@@ -20,16 +20,15 @@ import { structuredSerializer } from "../encoding/serializers.ts";
 import { freezeAndMeasure } from "../encoding/sharing.ts";
 import { LapsedHits } from "./lapsed-hits.ts";
 import type { NearAdmission } from "./near-admission.ts";
-import { type Content, Detail, type Group, NearEntry, type Registry } from "./near-entry.ts";
+import { type Content, Detail, type Group, NearEntry, type Registry, type Wanted } from "./near-entry.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "./near-tracker.ts";
 
 /** The overhead of a Buffer with memory of its own. */
 const bufferBytes = 200;
 /** The overhead of a {@link Group}, beyond its prefix and entries. */
 const groupBytes = 500;
-/** The overhead of an {@link EntryRecord} and, below, of each of its tags. */
+/** The overhead of an {@link EntryRecord}. */
 const recordBytes = 350;
-const tagOverheadBytes = 32;
 /** The size limit for values that are kept decoded and copied per hit. Larger ones stay encoded to save memory. */
 const copiedBytesMax = 256 * 1024;
 
@@ -77,14 +76,16 @@ export class NearCache {
     return this.#sizeBytes;
   }
 
-  /** Returns the view for one key prefix and serializer. */
+  /** Returns the view for one key prefix, serializer and version. */
   of<V>(prefix: string, codec: Codec<V>, counts: NamespaceCounts): NearValues<V> {
     let registry = this.#registries.get(codec.serializer);
     if (registry === undefined) {
       registry = new Map();
       this.#registries.set(codec.serializer, registry);
     }
-    return new NearValues(this, prefix, codec, registry as Registry<V>, counts);
+    // The group's prefix is only its name.
+    const name = codec.version.isZero ? prefix : `\0${codec.version.text}\0${prefix}`;
+    return new NearValues(this, name, codec, registry as Registry<V>, counts);
   }
 
   add(entry: NearEntry<unknown>): void {
@@ -189,8 +190,8 @@ export class NearValues<V> {
     return value;
   }
 
-  /** Returns the valid entry with at least that detail, unless the fraction `eager` of its lifetime has passed. */
-  find(name: string, detail: Detail, eager?: number, atMs?: number): NearEntry<V> | undefined {
+  /** Returns the valid entry with at least that detail, if it is as `wanted`. */
+  find(name: string, detail: Detail, wanted?: Wanted, atMs?: number): NearEntry<V> | undefined {
     const entry = this.#group?.entries.get(name);
     if (entry === undefined || !this.#serves(detail)) return undefined;
     const nowMs = atMs ?? this.#runtime.monotonicMs();
@@ -200,7 +201,7 @@ export class NearValues<V> {
       this.#miss(entry, state, nowMs >= entry.endsAtMs);
       return undefined;
     }
-    if (entry.detail < detail || (eager !== undefined && entry.isRefreshDue(nowMs, eager))) return undefined;
+    if (entry.detail < detail || (wanted !== undefined && !entry.suits(wanted, nowMs))) return undefined;
     entry.isUsed = true;
     entry.hits++;
     entry.validity.recordHit(nowMs);
@@ -259,12 +260,11 @@ export class NearValues<V> {
   /** Like {@link keep}, for a read of the value with its metadata. */
   keepRecord(name: string, pendingRead: PendingRead, found: Found, record: EntryRecord): void {
     this.#add(name, pendingRead, found, () => {
-      const { encoded, tags } = record;
+      const { encoded } = record;
       const shared = this.#near.options.sharesValues
         ? sharedContentOf(this.#codec.decodeRetained(encoded, name), encoded.length)
         : undefined;
-      const metadataBytes = tags.reduce((sum, tag) => sum + tagOverheadBytes + 2 * tag.length, recordBytes);
-      const sizeBytes = metadataBytes + sizeBytesOf(encoded) + (shared?.sizeBytes ?? 0);
+      const sizeBytes = recordBytes + sizeBytesOf(encoded) + (shared?.sizeBytes ?? 0);
       return { ...(shared ?? { encoded }), detail: Detail.record, record, sizeBytes };
     });
   }

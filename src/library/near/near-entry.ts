@@ -2,16 +2,27 @@
 import { type Found, isNegative } from "../../engine/operations/types/entries.ts";
 import type { Retained } from "../encoding/codec.ts";
 import type { EntryRecord } from "../encoding/entry-record.ts";
+import { tagNamesOf } from "../encoding/schema-version.ts";
 import type { Validity } from "./near-tracker.ts";
 
 /** An entry's overhead beyond its key and value: the object, its validity and its map slot. */
 const entryBytes = 400;
+const tagOverheadBytes = 32;
+const noTags: readonly string[] = [];
 /** Allows for 2% clock drift between nodes, so that a near-cache entry never outlives the owner's entry. */
 const lifeShare = 0.98;
 
 /** How much of an entry a read needs. A cached entry also serves reads of a lower level. */
 export const Detail = { existence: 0, value: 1, record: 2 } as const;
 export type Detail = (typeof Detail)[keyof typeof Detail];
+
+/** What a load demands of an entry, beyond its validity. */
+export interface Wanted {
+  /** An entry is a miss once this fraction of its lifetime has passed. */
+  readonly eager?: number | undefined;
+  /** An entry that lacks one of these tags is a miss. */
+  readonly tags?: readonly string[] | undefined;
+}
 
 export interface Content<V> {
   readonly detail: Detail;
@@ -52,6 +63,7 @@ export class NearEntry<V> implements Content<V> {
   /** The age and remaining TTL that the owner reported. The TTL is 0 if the entry is never refreshed early. */
   readonly #ageMs: number;
   readonly #ttlMs: number;
+  readonly #tags: readonly string[];
   isUsed = false;
   hits = 0;
   newer: NearEntry<unknown> | undefined = undefined;
@@ -74,15 +86,22 @@ export class NearEntry<V> implements Content<V> {
     this.encoded = encoded;
     this.isCopied = isCopied;
     this.record = record;
-    this.sizeBytes = entryBytes + 2 * name.length + 8 * validity.selectors.length + sizeBytes;
+    this.#tags = record?.tags ?? (found.tags.length === 0 ? noTags : tagNamesOf(found));
+    const tagsBytes = this.#tags.reduce((sum, tag) => sum + tagOverheadBytes + 2 * tag.length, 0);
+    this.sizeBytes = entryBytes + 2 * name.length + 8 * validity.selectors.length + tagsBytes + sizeBytes;
     this.askedAtMs = askedAtMs;
     this.endsAtMs = askedAtMs + usableMsOf(found) * lifeShare;
     this.#ageMs = found.ageMs ?? 0;
     this.#ttlMs = found.ageMs === undefined || this.isNegative ? 0 : found.ttlMs;
   }
 
+  suits({ eager, tags }: Wanted, nowMs: number): boolean {
+    if (eager !== undefined && this.#isRefreshDue(nowMs, eager)) return false;
+    return tags === undefined || (Array.isArray(tags) && tags.every((tag) => this.#tags.includes(tag)));
+  }
+
   /** Whether the fraction `eager` of the lifetime of the owner's entry has passed. */
-  isRefreshDue(nowMs: number, eager: number): boolean {
+  #isRefreshDue(nowMs: number, eager: number): boolean {
     return this.#ttlMs !== 0 && this.#ageMs + nowMs - this.askedAtMs >= eager * (this.#ageMs + this.#ttlMs);
   }
 }

@@ -4,8 +4,8 @@ import { counted } from "../../base/counted.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { described, requireIterable, requireOptions } from "../../config/options.ts";
 import { atomicBatchOf, Code, ofKey } from "../../engine/keyspace/operation.ts";
+import { unrestorableTagBytes } from "../../engine/keyspace/reserved-tags.ts";
 import { isFailure } from "../../engine/keyspace/result.ts";
-import { unrestorableTagBytes } from "../../engine/keyspace/unrestorable-tag.ts";
 import { scanOf } from "../../engine/operations/databases.ts";
 import { type Found, foundOf, isNegative, putOf } from "../../engine/operations/types/entries.ts";
 import type { HookAccess, NodeHooks } from "../../node/hook-access.ts";
@@ -171,7 +171,9 @@ class PartitionEntries<V> implements HookCache<V> {
       const { bytes, flags, plainBytes } = await this.#codec.encodeForStorage(value);
       if (++count % chunkEntries === 0 || this.#access.isCongested(partition))
         await this.#access.pause(partition);
-      const put = putWith(options, this.#defaults, "setMany", this.#access.runtime);
+      const put = this.#codec.version.applyTo(
+        putWith(options, this.#defaults, "setMany", this.#access.runtime),
+      );
       const result = this.#access.execute(
         partition,
         putOf(key, bytes, { ...put, flags, plainBytes, isDated: true }),
@@ -196,7 +198,8 @@ class PartitionEntries<V> implements HookCache<V> {
   /** The result is valid until the next request. */
   #find(partition: number, key: Buffer): Found | undefined {
     const found = foundOf(this.#access.execute(partition, ofKey(Code.find, key)));
-    return found === undefined || found.isStale || isNegative(found) ? undefined : found;
+    if (found === undefined || found.isStale || isNegative(found)) return undefined;
+    return this.#codec.version.accepts(found) ? found : undefined;
   }
 
   async *#keysOf(partition: number): AsyncGenerator<Buffer, void> {

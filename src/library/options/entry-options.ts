@@ -25,7 +25,7 @@ export interface EntryOptions {
   readonly idle?: Duration;
   /** How long the entry is kept as a stale value after its `ttl`. */
   readonly stale?: Duration;
-  /** Tags for `invalidateTag`, in addition to those of the `defaults`: up to 64 strings of at most 255 bytes each. */
+  /** Tags for `invalidateTag`, in addition to those of the `defaults`: up to 64 strings of at most 255 bytes each, or 63 with a `version`. */
   readonly tags?: readonly string[];
 }
 
@@ -69,8 +69,17 @@ export function putWith(
 /** Merges options over defaults. Tags add up, so that a namespace's tag invalidates all its entries. */
 export function overDefaults<T extends EntryOptions>(defaults: T | undefined, options: T | undefined): T {
   const merged = withDefaults(defaults, options);
-  if (defaults?.tags === undefined || !Array.isArray(options?.tags)) return merged;
-  return { ...merged, tags: [...new Set([...defaults.tags, ...options.tags])] };
+  const tags = tagsOverDefaults(defaults?.tags, options?.tags);
+  return tags === merged.tags ? merged : { ...merged, tags };
+}
+
+/** Invalid `tags` are returned as they are, for {@link tagBytesOf} to refuse. */
+export function tagsOverDefaults(
+  defaults: EntryOptions["tags"],
+  tags: EntryOptions["tags"],
+): EntryOptions["tags"] {
+  if (tags === undefined) return defaults;
+  return defaults !== undefined && Array.isArray(tags) ? [...new Set([...defaults, ...tags])] : tags;
 }
 
 /** Throws OPTION_INVALID and TTL_INVALID. */
@@ -101,7 +110,7 @@ function lifeMsOf(ttl: Duration, jitter: Duration | undefined, runtime: Runtime)
 }
 
 /** Throws OPTION_INVALID. */
-function tagBytesOf(tags: readonly string[]): Buffer[] {
+export function tagBytesOf(tags: readonly string[]): Buffer[] {
   if (!Array.isArray(tags) || tags.length > tagsMax) {
     throw new RingcacheError(
       "OPTION_INVALID",

@@ -58,7 +58,7 @@ export interface LoadRules {
   readonly whenUnavailable: "factory" | "throw";
 }
 
-const defaultNames: readonly string[] = [
+export const defaultNames: readonly string[] = [
   ...entryOptionNames,
   ...["revalidate", "softTimeout", "hardTimeout", "retryAfter", "eager", "negativeTtl", "whenUnavailable"],
   "rethrow",

@@ -10,7 +10,7 @@ import { drift } from "./local-window.ts";
 const earlyCallsMax = 1_000;
 
 export class EarlyCalls {
-  readonly #windowMs: number;
+  readonly windowMs: number;
   /** The times of the early calls, oldest first. */
   #times: number[] = [];
   /** How many of `#times` were reported. A reported call stays if it preceded the owner's window or is unconfirmed. */
@@ -20,7 +20,7 @@ export class EarlyCalls {
   #count = 0;
 
   constructor(windowMs: number) {
-    this.#windowMs = windowMs;
+    this.windowMs = windowMs;
   }
 
   get held(): number {
@@ -32,27 +32,32 @@ export class EarlyCalls {
   }
 
   get resetAt(): number {
-    return Math.round(this.#startMs + this.#windowMs);
+    return Math.round(this.#startMs + this.windowMs);
   }
 
   /** Drops calls too old for any open window. Like {@link take}, must not run while a report is in flight. */
   expire(nowMs: number): void {
-    while (this.held > 0 && nowMs - this.#times[0]! > this.#windowMs * (1 + drift)) {
+    while (this.held > 0 && nowMs - this.#times[0]! > this.windowMs * (1 + drift)) {
       this.#times.shift();
       this.#sent = Math.max(this.#sent - 1, 0);
     }
   }
 
-  /** Counts a call and returns its estimated position in the window, or undefined if the owner must decide. */
-  take(allowance: number, nowMs: number): number | undefined {
-    if (this.held >= Math.min(allowance, earlyCallsMax) || this.#hasClockGoneBack(nowMs)) return undefined;
+  /** Whether these calls may be allowed without the owner. */
+  fits(calls: number, allowance: number, nowMs: number): boolean {
+    return this.held + calls <= Math.min(allowance, earlyCallsMax) && !this.#hasClockGoneBack(nowMs);
+  }
+
+  /** Counts calls that {@link fits} has accepted, and returns the estimated count of their window. */
+  take(calls: number, nowMs: number): number {
     if (nowMs >= this.resetAt) {
       this.#startMs = nowMs;
       this.#count = 0;
     }
     // Most subjects have one or two calls, and `push` would allocate room for many.
-    this.#times = this.#times.concat(nowMs);
-    return ++this.#count;
+    this.#times = this.#times.concat(new Array<number>(calls).fill(nowMs));
+    this.#count += calls;
+    return this.#count;
   }
 
   /** Builds a report of the unsent calls, and marks them as sent. */
@@ -60,7 +65,7 @@ export class EarlyCalls {
     const ageOf = (atMs: number): number => Math.ceil(nowMs - atMs);
     const agesMs = this.#hasClockGoneBack(nowMs) ? [] : this.#times.slice(this.#sent).map(ageOf);
     this.#sent = this.held;
-    return { windowMs: this.#windowMs, startAgeMs: nowMs < this.resetAt ? ageOf(this.#startMs) : 0, agesMs };
+    return { windowMs: this.windowMs, startAgeMs: nowMs < this.resetAt ? ageOf(this.#startMs) : 0, agesMs };
   }
 
   /** Marks the calls of a report as unsent again, because the owner certainly didn't execute it. */

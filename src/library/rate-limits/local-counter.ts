@@ -1,8 +1,14 @@
 /** One process's exchanges with the owner of a rate-limit counter. Each request reports the calls answered locally. */
 import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
-import { countOf, type WindowCount, windowCountOf } from "../../engine/operations/types/rate-limits.ts";
+import {
+  type Charge,
+  countOf,
+  type WindowCount,
+  windowCountOf,
+} from "../../engine/operations/types/rate-limits.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { EarlyCalls } from "./early-calls.ts";
 import { type Instant, instantOf, LocalWindow, type Reading, type Rule } from "./local-window.ts";
@@ -10,10 +16,21 @@ import { type Instant, instantOf, LocalWindow, type Reading, type Rule } from ".
 export type CounterNode = Pick<NodeHandle, "runtime" | "nodeCount" | "execute">;
 
 export interface CountedCall {
-  /** The call's position in its window, or the owner's failure. */
+  /** The window's count after the call, or the owner's failure. */
   readonly sum: Result;
+  /** The call has a `cost` that didn't fit, and wasn't counted. */
+  readonly isDenied: boolean;
   /** End of the window, in Unix milliseconds on this process's clock. */
   readonly resetAt: number;
+}
+
+/** A call that is denied without a window starts none, so `resetAt` is that of a window that would start now. */
+export function countedCallOf(
+  { sum, ttlMs, isDenied }: WindowCount,
+  windowMs: number,
+  nowMs: number,
+): CountedCall {
+  return { sum: sum ?? 0, isDenied, resetAt: Math.round(nowMs + (sum === null ? windowMs : ttlMs)) };
 }
 
 export type Send = (request: Request) => Promise<WindowCount>;
@@ -21,13 +38,14 @@ export type Send = (request: Request) => Promise<WindowCount>;
 /** The node and the memory budget that all local counters share. */
 export interface CounterTable {
   readonly node: CounterNode;
-  /** Returns whether there is memory for another early call. */
-  reserveCall(): boolean;
+  /** Returns whether there is memory for further early calls. */
+  reserveCalls(calls: number): boolean;
 }
 
 export class LocalCounter {
   /** The latest window that the owner has named. Unreported calls of earlier ones are dropped. */
   window: LocalWindow | undefined;
+  /** The calls in unanswered requests. A request without any counts as one. */
   inFlight = 0;
   readonly early: EarlyCalls;
   readonly #table: CounterTable;
@@ -41,6 +59,15 @@ export class LocalCounter {
 
   get unsent(): number {
     return this.early.unsent + (this.window?.unsent ?? 0);
+  }
+
+  /** The unsent calls of windows that may still be open. */
+  unsentAt(runtime: Runtime): number {
+    const now = instantOf(runtime);
+    const { early, window } = this;
+    return (
+      (now.wallMs < early.resetAt ? early.unsent : 0) + (window?.isOpen(now) === true ? window.unsent : 0)
+    );
   }
 
   get #node(): CounterNode {
@@ -61,16 +88,18 @@ export class LocalCounter {
     this.expire(now);
     const { window, early, inFlight } = this;
     if (window !== undefined) {
-      const sum = window.take(rule, inFlight, early.held, now);
-      return sum === undefined ? undefined : { sum, resetAt: resetAtOf(window.reading) };
+      const taken = window.take(rule, inFlight, early.held, now);
+      return taken && { sum: taken.sum, isDenied: taken.isDenied, resetAt: resetAtOf(window.reading) };
     }
-    if (inFlight > 0 || !this.#table.reserveCall()) return undefined;
-    const sum = early.take(Math.floor((rule.limit * rule.tolerance) / this.#node.nodeCount), now.wallMs);
-    return sum === undefined ? undefined : { sum, resetAt: early.resetAt };
+    const { limit, tolerance, cost = 1 } = rule;
+    const allowance = Math.floor((limit * tolerance) / this.#node.nodeCount);
+    if (inFlight > 0 || !early.fits(cost, allowance, now.wallMs) || !this.#table.reserveCalls(cost))
+      return undefined;
+    return { sum: early.take(cost, now.wallMs), isDenied: false, resetAt: early.resetAt };
   }
 
-  /** Counts the unsent calls and then this call on the owner. Calls `send` synchronously. `expiry`: see `countOf`. */
-  async add(expiry: number, send: Send): Promise<CountedCall> {
+  /** Counts the unsent calls and then this call on the owner. Calls `send` synchronously. For the rest, see `countOf`. */
+  async add(expiry: number, send: Send, charge?: Charge): Promise<CountedCall> {
     const { window } = this;
     const known = window?.reading;
     const calls = window?.unsent ?? 0;
@@ -78,10 +107,11 @@ export class LocalCounter {
     const sent = instantOf(this.#node.runtime);
     const early = this.early.report(sent.wallMs);
     markSent(window, calls);
-    this.inFlight++;
+    const weight = charge?.cost || 1;
+    this.inFlight += weight;
     let counted: WindowCount;
     try {
-      counted = await send(countOf(Buffer.from(this.#key), expiry, report, early));
+      counted = await send(countOf(Buffer.from(this.#key), expiry, report, early, charge));
     } catch (error) {
       // Repeating a report that may have been counted could deny a call that is within the limit.
       if (wasRefused(error)) {
@@ -90,7 +120,7 @@ export class LocalCounter {
       }
       throw error;
     } finally {
-      this.inFlight--;
+      this.inFlight -= weight;
     }
     const { sum, ttlMs, windowId, isSameWindow } = counted;
     const { runtime, nodeCount } = this.#node;
@@ -102,7 +132,7 @@ export class LocalCounter {
       this.early.confirmed(counted.earlyCalls);
       this.#adoptReading(reading, known);
     }
-    return { sum, resetAt: resetAtOf(reading) };
+    return countedCallOf(counted, this.early.windowMs, reading.received.wallMs);
   }
 
   /** Sends the unsent calls, if any, in the background. After a failure they still count against the allowance. */

@@ -7,9 +7,9 @@ import type { Request } from "../../engine/keyspace/operation.ts";
 import type { Done } from "../../node/protocol/answers.ts";
 import { createTestCache, type TestCache } from "../../testing.ts";
 import { Cache } from "../cache.ts";
-import type { RateLimitOptions } from "../counters.ts";
 import { Codec } from "../encoding/codec.ts";
 import { DirectNode } from "../node/direct-node.ts";
+import type { RateLimitOptions } from "../rate-limiting.ts";
 import { Host } from "../requests/host.ts";
 
 const fates = ["answered", "refused", "request lost", "reply lost"] as const;
@@ -40,7 +40,7 @@ class Process extends DirectNode {
 
   constructor() {
     super({ node: owner.node, runtime, release: async () => {} });
-    if (!hasEarlyCalls) this.host.counters.reserveCall = () => false;
+    if (!hasEarlyCalls) this.host.counters.reserveCalls = () => false;
   }
 
   override get nodeCount(): number {
@@ -92,7 +92,7 @@ test("a key over its limit is denied locally, and a reset takes effect within a 
   expect([await one.allowed(500, { limit: 2 }), one.requests]).toEqual([2, 2]);
   await advance(1_000);
   expect([await one.allowed(500, { limit: 2 }), one.requests, await owner.get(counterKey)]).toEqual([
-    0, 3, 501,
+    0, 3, 2,
   ]);
   await owner.delete(counterKey);
   await advance(1_000);
@@ -185,7 +185,7 @@ test("with failFast, an open circuit fails the calls beyond the allowance, and l
 test("different limits of one name share a local counter, but other names and namespaces don't", async () => {
   const one = new Process();
   expect([await one.allowed(20), await one.allowed(20, { limit: 30 }), await one.allowed(1_000)]).toEqual([
-    20, 10, 960,
+    20, 10, 970,
   ]);
   expect(await one.allowed(1, { name: "other" })).toBe(1);
   expect(await one.cache.namespace("other").rateLimit("ip", general)).toMatchObject({ remaining: 999 });

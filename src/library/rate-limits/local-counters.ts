@@ -57,8 +57,8 @@ export class LocalCounters implements CounterTable {
     for (const key of this.#counters.keys()) if (key.startsWith(prefix)) this.#counters.delete(key);
   }
 
-  reserveCall(): boolean {
-    return this.#reserve(callBytes);
+  reserveCalls(calls: number): boolean {
+    return this.#reserve(calls * callBytes);
   }
 
   /** Synchronously sends the unsent calls of the busiest counters. Later calls are counted on the owner. */

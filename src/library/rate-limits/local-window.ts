@@ -20,6 +20,8 @@ const clockLagMsMax = 1_000;
 export interface Rule {
   readonly limit: number;
   readonly tolerance: number;
+  /** What the call adds if it is allowed. Without it, the call adds 1 even if it is denied, as the frameworks' stores must. */
+  readonly cost?: number | undefined;
 }
 
 /** A reading of both clocks. Expiry follows the wall clock, which can go back; the monotonic clock stops in sleep. */
@@ -58,21 +60,28 @@ export class LocalWindow {
   }
 
   /**
-   * Counts a call and returns its estimated position in the window, or undefined if the owner must decide. `inFlight`
-   * counts this process's unanswered requests for the counter, and `early` the calls in its `EarlyCalls`.
+   * Counts a call and returns the estimated count, or undefined if the owner must decide. `inFlight`
+   * counts the calls in this process's unanswered requests for the counter, and `early` the calls in its `EarlyCalls`.
    */
-  take({ limit, tolerance }: Rule, inFlight: number, early: number, now: Instant): number | undefined {
+  take(
+    { limit, tolerance, cost }: Rule,
+    inFlight: number,
+    early: number,
+    now: Instant,
+  ): { readonly sum: number; readonly isDenied: boolean } | undefined {
     if (!this.isOpen(now)) return undefined;
     const { count, nodeCount } = this.reading;
     const held = this.unsent + this.unconfirmed;
+    const calls = cost ?? 1;
+    const isOver = count + calls > limit;
     // The allowance shrinks near the limit, where it is a share of what remains.
-    const isLocal =
-      count >= limit
-        ? this.ageMs(now) < (inFlight === 0 ? renewAfterMs : denialMsMax)
-        : held + early < Math.floor(Math.min(limit * tolerance, limit - count - inFlight) / nodeCount);
+    const isLocal = isOver
+      ? this.ageMs(now) < (inFlight === 0 ? renewAfterMs : denialMsMax)
+      : held + early + calls <= Math.floor(Math.min(limit * tolerance, limit - count - inFlight) / nodeCount);
     if (!isLocal) return undefined;
-    this.unsent++;
-    return count + held + 1;
+    if (isOver && cost !== undefined) return { sum: count + held, isDenied: true };
+    this.unsent += calls;
+    return { sum: count + held + calls, isDenied: false };
   }
 
   /** An upper bound of the reading's age. */

@@ -3,7 +3,8 @@
  * locally return without a promise.
  */
 
-import { Code, getOf, type Operation, ofKey, operation } from "../../engine/keyspace/operation.ts";
+import { Code, getOf, type Operation, onlyUnversioned, operation } from "../../engine/keyspace/operation.ts";
+import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import {
   copyOfFound,
@@ -18,9 +19,9 @@ import type { Span } from "../../storage/span.ts";
 import { isPacked } from "../encoding/codec.ts";
 import { type EntryRecord, metadataOf } from "../encoding/entry-record.ts";
 import { keySpan } from "../encoding/keys.ts";
-import { Detail } from "../near/near-entry.ts";
+import { Detail, type Wanted } from "../near/near-entry.ts";
 import type { PendingRead } from "../near/near-tracker.ts";
-import { type CallOptions, isOne } from "../options/calls.ts";
+import type { CallOptions } from "../options/calls.ts";
 import type { Scope } from "./scope.ts";
 
 /** Undefined means a miss. */
@@ -31,9 +32,7 @@ export const negative: unique symbol = Symbol("negative");
 export type Negative = typeof negative;
 
 /** How the read that precedes a load differs from a `get`. */
-export interface ReadRules<N> {
-  /** An entry is a miss once this fraction of its lifetime has passed. */
-  readonly eager?: number | undefined;
+export interface ReadRules<N> extends Wanted {
   /** The result for a negative entry, if the read can tell it from a missing one. */
   readonly ifNegative?: N;
   /** The near cache keeps the value however often it changes. */
@@ -42,8 +41,8 @@ export interface ReadRules<N> {
   readonly needsMetadata?: boolean;
   /** The limits that {@link send} observes. */
   readonly limits?: CallOptions;
-  /** Replaces `Scope.execute`. */
-  send?<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined>;
+  /** Replaces `Scope.execute`. For `tags`, see `Scope.requiredTags`. */
+  send?<T>(read: Operation, decode: (result: Result) => T, tags?: readonly Buffer[]): Promise<T | undefined>;
 }
 
 const noRules: ReadRules<never> = {};
@@ -60,8 +59,7 @@ export function read<V, N = never>(
   atMs?: number,
 ): Read<V | N> {
   const { codec, near } = scope;
-  const { eager } = rules;
-  const nearEntry = scope.findNear(name, Detail.value, call, eager, atMs);
+  const nearEntry = scope.findNear(name, Detail.value, call, rules, atMs);
   if (nearEntry !== undefined) return near!.valueIn(nearEntry, rules.ifNegative);
   const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.value, call ?? rules.limits) : undefined;
   if (lapsed !== undefined)
@@ -71,14 +69,16 @@ export function read<V, N = never>(
   if (
     isAdmitted ||
     rules.needsMetadata === true ||
-    eager !== undefined ||
+    rules.eager !== undefined ||
+    rules.tags !== undefined ||
+    !codec.version.isZero ||
     codec.compressAboveBytes !== undefined
   ) {
     return readWithMetadata(scope, name, isAdmitted, call, rules);
   }
   const own = call === undefined ? scope.readLocal(name) : notLocal;
   if (own !== notLocal) return own;
-  const request = getOf(keySpan(scope.fullKey(name)));
+  const request = getOf(keySpan(scope.fullKey(name)), onlyUnversioned);
   const decode = (value: Result): V | undefined =>
     value === null ? undefined : codec.decode(value as Span, name);
   return rules.send?.(request, decode) ?? scope.execute(request, decode, call);
@@ -93,10 +93,11 @@ function readWithMetadata<V, N>(
   rules: ReadRules<N>,
 ): Promise<V | N | undefined> {
   const key = scope.key(name);
+  const tags = scope.requiredTags(rules.tags);
   const pendingRead = isNear ? scope.near!.beginRead(key, true) : undefined;
   const decode = (result: Result): Read<V | N> => {
     const found = foundOf(result);
-    if (found === undefined || found.isStale) return undefined;
+    if (found === undefined || found.isStale || !satisfies(found, tags)) return undefined;
     if (isNegative(found)) {
       if (pendingRead !== undefined) scope.near!.keepExistence(name, pendingRead, found);
       return rules.ifNegative;
@@ -107,7 +108,7 @@ function readWithMetadata<V, N>(
       : scope.near!.keep(name, pendingRead, found);
   };
   const request = findOperationOf(key, pendingRead);
-  return (rules.send?.(request, decode) ?? scope.execute(request, decode, call)) as Promise<
+  return (rules.send?.(request, decode, tags) ?? scope.execute(request, decode, call)) as Promise<
     V | N | undefined
   >;
 }
@@ -127,12 +128,12 @@ export function exists<V>(
   const key = scope.key(name);
   const isAdmitted = near?.admits(name, Detail.existence) === true;
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
-  if (pendingRead === undefined) return scope.execute(ofKey(Code.exists, key), isOne, call);
   const decode = (result: Result): boolean => {
-    const found = foundOf(result);
+    const found = scope.foundOf(result);
     if (found === undefined || found.isStale) return false;
     // A hash can end before its TTL, when its last field expires.
-    if (typeOf(found.flags) === Type.string) near!.keepExistence(name, pendingRead, found);
+    if (pendingRead !== undefined && typeOf(found.flags) === Type.string)
+      near!.keepExistence(name, pendingRead, found);
     return !isNegative(found);
   };
   return scope.execute(findOperationOf(key, pendingRead, FindFlag.withoutValue), decode, call);
@@ -158,7 +159,7 @@ export function readRecord<V>(
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
   const askedAtMs = host.runtime.monotonicMs();
   const decode = (result: Result): Read<EntryRecord> => {
-    const given = foundOf(result);
+    const given = scope.foundOf(result);
     if (given === undefined) return undefined;
     if (isNegative(given)) {
       if (pendingRead !== undefined) near!.keepExistence(name, pendingRead, given);
@@ -180,9 +181,9 @@ export function readRecord<V>(
   ) as Read<EntryRecord>;
 }
 
-/** The {@link FindFlag}s in `wanted` apply only to a read for the near cache. */
+/** `wanted` has {@link FindFlag}s. */
 function findOperationOf(key: Buffer, pendingRead: PendingRead | undefined, wanted = 0): Operation {
-  if (pendingRead === undefined) return ofKey(Code.find, key);
+  if (pendingRead === undefined) return operation(Code.find, [key], { flags: wanted });
   const flags = wanted | FindFlag.withNegative;
   return pendingRead.session === undefined
     ? operation(Code.find, [key], { flags })

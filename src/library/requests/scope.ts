@@ -11,7 +11,14 @@ import {
 } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { selectorsOf } from "../../engine/keyspace/selectors.ts";
-import { FindFlag, foundOf, hasMetadata, type Put, putOf } from "../../engine/operations/types/entries.ts";
+import {
+  FindFlag,
+  type Found,
+  foundOf,
+  hasMetadata,
+  type Put,
+  putOf,
+} from "../../engine/operations/types/entries.ts";
 import { SetFlag } from "../../engine/operations/types/strings.ts";
 import { notLocal } from "../../node/routing/local-reads.ts";
 import { spanOf } from "../../storage/span.ts";
@@ -19,10 +26,10 @@ import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import type { Codec, Encoded } from "../encoding/codec.ts";
 import { keyBytes, requireKey } from "../encoding/keys.ts";
 import type { NearValues } from "../near/near-cache.ts";
-import type { Detail, NearEntry } from "../near/near-entry.ts";
+import type { Detail, NearEntry, Wanted } from "../near/near-entry.ts";
 import type { Validity } from "../near/near-tracker.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf } from "../options/calls.ts";
-import { putWith, type SetOptions } from "../options/entry-options.ts";
+import { putWith, type SetOptions, tagBytesOf } from "../options/entry-options.ts";
 import type { DefaultOptions } from "../options/load-options.ts";
 import type { Host } from "./host.ts";
 import { mayBeLock, mayBeLockSpan, refuseLock, sessionConflict } from "./reserved-keys.ts";
@@ -62,9 +69,9 @@ export interface ScopeOptions<V> {
   readonly policy?: NamespacePolicy & AdapterPolicy;
   /** Prepended to every key. */
   readonly prefix?: string;
-  /** The name in metrics and errors. Default: the prefix without its last separator. */
+  /** The name in errors. Default: the prefix without its last separator. */
   readonly namespace?: string;
-  /** Default: the counters of the namespace. */
+  /** Default: those of the root cache. */
   readonly counts?: NamespaceCounts;
 }
 
@@ -89,7 +96,7 @@ export class Scope<V> {
     this.policy = policy;
     this.#sender = policy.failFast === true ? sendFailingFast : send;
     this.namespace = namespace ?? prefix.slice(0, -separator.length);
-    this.counts = counts ?? host.handle.namespaces.of(this.namespace);
+    this.counts = counts ?? host.handle.namespaces.builtIn("");
   }
 
   /** Undefined if the near cache is disabled. */
@@ -144,7 +151,7 @@ export class Scope<V> {
     key: string,
     detail: Detail,
     call?: CallOptions,
-    eager?: number,
+    wanted?: Wanted,
     atMs?: number,
   ): NearEntry<V> | undefined {
     if (call !== undefined) {
@@ -152,7 +159,7 @@ export class Scope<V> {
       if (call.timeout !== undefined) timeoutMsOf(call.timeout);
       throwIfAborted(call.signal);
     }
-    return this.nearFor(key)?.find(key, detail, eager, atMs);
+    return this.nearFor(key)?.find(key, detail, wanted, atMs);
   }
 
   /** The validity of an entry whose read should wait for a renewal. A call with a limit of its own doesn't. */
@@ -195,10 +202,21 @@ export class Scope<V> {
 
   /** Merges a write's options with the scope's defaults and policy. Throws OPTION_INVALID and TTL_INVALID. */
   put(options: SetOptions | undefined, method: string): Put {
-    const put = putWith(options, this.defaults, method, this.host.runtime);
+    const put = this.codec.version.applyTo(putWith(options, this.defaults, method, this.host.runtime));
     const { evict, isLoaded } = this.policy;
     if (evict === false) return { ...put, isExempt: true };
     return isLoaded === true ? { ...put, isLoaded } : put;
+  }
+
+  /** What an entry needs to answer a load with these tags: this scope's version, and the tags. Throws OPTION_INVALID. */
+  requiredTags(tags?: readonly string[]): readonly Buffer[] {
+    return this.codec.version.withTag(tags === undefined ? [] : tagBytesOf(tags));
+  }
+
+  /** Like `foundOf`, but an entry of another version is missing. */
+  foundOf(result: Result): Found | undefined {
+    const found = foundOf(result);
+    return found !== undefined && this.codec.version.accepts(found) ? found : undefined;
   }
 
   /** Wraps each call of the factory in a span if OpenTelemetry is set up. */
@@ -276,5 +294,11 @@ export class Scope<V> {
 function writeOperationOf(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): Operation {
   if (flags === 0 && put.turn === undefined && put.if === undefined && !hasMetadata(put))
     return setOf(key, bytes, put.expiry, SetFlag.dated);
-  return putOf(key, bytes, { ...put, flags: flags | (put.flags ?? 0), plainBytes, isDated: true });
+  return putOf(key, bytes, {
+    ...put,
+    flags: flags | (put.flags ?? 0),
+    plainBytes,
+    isDated: true,
+    isWithinSchema: true,
+  });
 }

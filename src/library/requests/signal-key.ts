@@ -1,5 +1,5 @@
 /** A key through which a process tells all others that something has changed. Only whether its value is new has a meaning. */
-import { unrestorableTag } from "../../engine/keyspace/unrestorable-tag.ts";
+import { unrestorableTag } from "../../engine/keyspace/reserved-tags.ts";
 import { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import { Codec } from "../encoding/codec.ts";
 import { Detail } from "../near/near-entry.ts";

@@ -96,7 +96,7 @@ export class Attempt<V> {
       if (this.#isUnloaded) return;
     }
     const found = this.#found;
-    if (found !== undefined && !found.isStale && !isNegative(found)) {
+    if (found !== undefined && !found.isStale && !isNegative(found) && codec.version.accepts(found)) {
       const plain = isPacked(found) ? await codec.unpack(found) : found.value;
       this.#plain = this.#backing === undefined || found.isExempt ? plain : this.#backing.asSaved(plain);
     }
@@ -228,7 +228,8 @@ export class Attempt<V> {
     const found = this.#found;
     // Only a backed cache has a version for a missing value.
     const isMissing = found === undefined || (isNegative(found) && this.#backing === undefined);
-    const isKept = !isMissing && !found.isStale && this.#backing === undefined;
+    const isKept =
+      !isMissing && !found.isStale && this.#backing === undefined && this.#scope.codec.version.accepts(found);
     return Object.assign(isKept ? preservedOptionsOf(found, put, options) : { ...put }, {
       if: isMissing ? ("absent" as const) : found.version,
       turn: hasTurns(this.#scope) ? this.#turnOfWrite() : undefined,

@@ -1,7 +1,7 @@
 /** Reassembles a hash, set or sorted set that a backup stores as consecutive parts (see `imagesOf`). */
 
 import { countOf, PackedCursor, storedBytesMax } from "../../engine/keyspace/packed.ts";
-import { isUnrestorable } from "../../engine/keyspace/unrestorable-tag.ts";
+import { isUnrestorable } from "../../engine/keyspace/reserved-tags.ts";
 import { isBackedKey } from "../../storage/databases.ts";
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import type { imageWith } from "../../storage/image.ts";

@@ -25,7 +25,7 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
     evicted,
     hits,
     misses,
-    namespaces: namespaces.read(),
+    namespaces: namespaces.read().namespaces,
     hotKeys: partitions.hotKeys.read(runtime.monotonicMs()),
     executed: partitions.hotKeys.operations,
     replicaEntries: host.replicaStats().entries,

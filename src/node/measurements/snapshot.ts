@@ -64,7 +64,7 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     suspectedAddresses,
   } = ring.inside();
   const totals = partitions.totals();
-  const namespaceReadings = namespaces.read();
+  const { namespaces: namespaceReadings, limits } = namespaces.read();
   const nearHits = namespaceReadings.reduce((sum, reading) => sum + reading.nearHits, 0);
   const { complete, filling, entries, sizeBytes } = host.replicaStats();
   const status = node.status();
@@ -91,6 +91,7 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     leaseMs: ring.config.leaseMs,
     operations: (counters ?? new OperationCounters(runtime)).read(),
     namespaces: namespaceReadings,
+    limits,
     near: { hits: nearHits, invalidations: near?.invalidations ?? 0, ...readers.read() },
     reads: {
       near: nearHits,

@@ -10,7 +10,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import { hasLevel10 } from "../../config/release.ts";
 import type { ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
-import { unrestorableTagBytes } from "../../engine/keyspace/unrestorable-tag.ts";
+import { unrestorableTagBytes } from "../../engine/keyspace/reserved-tags.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import { mayBeProvisional } from "../../ring/decisions/claimants.ts";
 import type { OwnReason } from "../../ring/ownership/hook-types.ts";
@@ -33,6 +33,7 @@ import { memoryWarnings } from "../memory/memory-warnings.ts";
 import { MemoryPressure } from "../memory/pressure.ts";
 import { ReplicaRoom } from "../memory/replica-room.ts";
 import { ShareWarnings } from "../memory/share-warnings.ts";
+import { skewWarnings } from "../memory/skew-warnings.ts";
 import type { Readers } from "../near/readers.ts";
 import { PendingRevocation } from "../partition/followers/pending-revocation.ts";
 import { ReplicaStream } from "../partition/followers/replica-stream.ts";
@@ -214,8 +215,10 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   }
 
   get warnings(): string[] {
-    const { ring, stores } = this.#options;
+    const { partitions, ring, stores } = this.#options;
+    const owned = Array.from(partitions.all(), ({ partition, data }) => [partition, data.store] as const);
     return [
+      ...skewWarnings(owned, this.replicaStats()),
       ...memoryWarnings(ring.nodeId, ring.map, stores.memory, this.#room),
       ...this.#shareWarnings.current,
     ];

@@ -201,9 +201,10 @@ export class OperationReader {
     return span.of(this.#bytes, this.skip(this.uint16()), this.at);
   }
 
-  /** If both this request and `spare` are a GET, `spare` is given the new key. */
+  /** If both this request and `spare` are a GET with the same flags, `spare` is given the new key. */
   request(partition: number, spare?: Request): Request {
-    if (spare?.code === Code.get && this.#bytes[this.at] === Code.get) {
+    const isGet = spare?.code === Code.get && this.#bytes[this.at] === Code.get;
+    if (isGet && this.#bytes[this.at + 1] === spare.flags) {
       this.skip(operationHeaderBytes);
       this.span(spare.keys[0]!);
       return spare;

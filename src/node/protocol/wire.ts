@@ -50,7 +50,7 @@ function formOf(request: Request): Form {
   switch (request.code) {
     case Code.get:
     case Code.entry:
-      return Form.get;
+      return request.flags === 0 ? Form.get : Form.atomicBatch;
     case Code.set:
       return request.flags === 0 ? Form.set : Form.atomicBatch;
     case Code.delete:

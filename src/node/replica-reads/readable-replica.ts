@@ -11,7 +11,7 @@ import { invariant } from "../../base/invariant.ts";
 import { Keyspace } from "../../engine/keyspace/keyspace.ts";
 import { Code, type Request } from "../../engine/keyspace/operation.ts";
 import { execute } from "../../engine/operations/execute.ts";
-import { readCodeOf } from "../../engine/operations/types/loads.ts";
+import { readIn } from "../../engine/operations/types/loads.ts";
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import type { Key } from "../../storage/span.ts";
 import { CachedBuckets } from "../near/cached-buckets.ts";
@@ -164,9 +164,7 @@ export class ReadableReplica implements ReplicaReads {
     const key = request.keys[0]!;
     const { hits } = space;
     // Only the owner grants loads.
-    const read =
-      request.code === Code.load ? { ...request, code: readCodeOf(request) as Code, flags: 0 } : request;
-    const result = execute(space, read);
+    const result = execute(space, request.code === Code.load ? readIn(request) : request);
     const isHit = space.hits > hits || result === 1;
     if (isHit) this.#context.hints.add(this.#partition, key.hash);
     this.#context.partitions.readAtReplica(key, isHit);

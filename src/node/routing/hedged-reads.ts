@@ -4,9 +4,10 @@
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
+import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { foundOf } from "../../engine/operations/types/entries.ts";
-import { acceptsHit, hitOf } from "../../engine/operations/types/loads.ts";
+import { acceptsHit, hitOf, requiredTagsOf } from "../../engine/operations/types/loads.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import { recordSizeBytes } from "../protocol/frame-wire.ts";
@@ -227,7 +228,7 @@ export class Hedge implements Sendable {
     if (this.isOver) return;
     const { request } = this.operation;
     if (request.code !== Code.load) this.operation.answered(result, node);
-    else if (isFreshString(result)) this.operation.answered(hitOf(request, result), node);
+    else if (answersLoad(result, request)) this.operation.answered(hitOf(request, result), node);
     // Only the owner can let a caller load a value.
     else this.operation.notAnswered();
   }
@@ -270,9 +271,10 @@ export class Hedge implements Sendable {
   }
 }
 
-function isFreshString(result: Result): boolean {
+function answersLoad(result: Result, load: Operation): boolean {
   const found = foundOf(result);
-  return found !== undefined && !found.isStale && typeOf(found.flags) === Type.string;
+  if (found === undefined || found.isStale || typeOf(found.flags) !== Type.string) return false;
+  return satisfies(found, requiredTagsOf(load));
 }
 
 /** The same read, without its load and its near-cache session. */

@@ -3,7 +3,7 @@
  * operations, one at a time, so the same few objects are reused for all of them.
  */
 
-import { Code, type Operation } from "../../engine/keyspace/operation.ts";
+import { getOf, type Operation, onlyUnversioned } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { Key, Span, writeText } from "../../storage/span.ts";
@@ -23,7 +23,7 @@ export class LocalReads implements Listener {
   readonly #answer: ClientAnswer;
   readonly #bytes = Buffer.allocUnsafeSlow(3 * keyCharsMax);
   readonly #key = new Key();
-  readonly #get: Operation = { code: Code.get, keys: [this.#key], values: [], numbers: [], flags: 0 };
+  readonly #get: Operation = getOf(this.#key, onlyUnversioned);
   /** Undefined unless a read is in progress. */
   #decode: ((value: Span) => unknown) | undefined;
   #value: unknown;

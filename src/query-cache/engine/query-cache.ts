@@ -2,8 +2,7 @@
 
 import { type Duration, requireDuration } from "../../config/durations.ts";
 import { requireFunction } from "../../config/options.ts";
-import type { FactoryContext } from "../../library/loads/factory-call.ts";
-import type { Factory } from "../../library/loads/key-load.ts";
+import type { Factory, FactoryContext } from "../../library/loads/factory-call.ts";
 import { checkLoad, type LoadOptions, loadOptionNames } from "../../library/options/load-options.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { installSql, uninstallSql, uninstallTablesSql } from "../install/install-sql.ts";

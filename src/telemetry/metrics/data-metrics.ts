@@ -1,4 +1,5 @@
 /** Metrics for operations and stored data. */
+import { countOf } from "./histogram.ts";
 import { each, type Metric, one } from "./metric.ts";
 import { namespacesMax, otherNamespaces } from "./namespaces.ts";
 import { apis, operationKinds, outcomes, paths, sampleShare } from "./operations.ts";
@@ -88,7 +89,7 @@ export const namespaceMetrics: readonly Metric[] = [
   {
     name: "ringcache_namespace_reads_total",
     type: "counter",
-    help: `Library reads in this process, by namespace. "" is the root cache; "${otherNamespaces}" groups all namespaces after the first ${namespacesMax}.`,
+    help: `Library reads in this process, by namespace. "" is the root cache, a nested namespace counts under its root, and "${otherNamespaces}" groups the application's namespaces after the first ${namespacesMax}.`,
     labels: ["namespace", "outcome"],
     advice:
       "A low share of `hit` means that the TTL is too short or keys are rarely reused. Many `stale` reads indicate a slow or failing factory.",
@@ -132,6 +133,48 @@ export const namespaceMetrics: readonly Metric[] = [
     advice: "Each one saved a factory call. If it grows faster than reads, factories have slowed down.",
     read: ({ namespaces }) =>
       namespaces.map(({ namespace, waits }) => ({ labels: { namespace }, value: waits })),
+  },
+  {
+    name: "ringcache_namespace_load_duration_seconds",
+    type: "histogram",
+    help: "Duration of factory calls in this process, including those that failed.",
+    labels: ["namespace"],
+    advice: "If one process is slower than the others, check its connection pool.",
+    read: ({ namespaces }) =>
+      namespaces.flatMap(({ namespace, loadDurations: value }) =>
+        countOf(value) === 0 ? [] : [{ labels: { namespace }, value }],
+      ),
+  },
+  {
+    name: "ringcache_lock_wait_seconds",
+    type: "histogram",
+    help: "Time that `lock` and `withLock` waited in this process, by outcome: `acquired`, or `missed` if the lock stayed held or the call failed.",
+    labels: ["namespace", "outcome"],
+    advice: "Long waits mean that the work under a lock is slow, or that one name covers too much.",
+    read: ({ namespaces }) =>
+      namespaces.flatMap(({ namespace, acquiredLocks: acquired, missedLocks: missed }) =>
+        countOf(acquired) + countOf(missed) === 0
+          ? []
+          : Object.entries({ acquired, missed }).map(([outcome, value]) => ({
+              labels: { namespace, outcome },
+              value,
+            })),
+      ),
+  },
+  {
+    name: "ringcache_rate_limit_calls_total",
+    type: "counter",
+    help: `Rate-limited calls in this process, by the limit's name and outcome. "${otherNamespaces}" groups the names after the first ${namespacesMax}.`,
+    labels: ["limit", "outcome"],
+    advice:
+      "Many `denied` calls mean abuse, or a limit that is too low. An express-rate-limit limiter is counted only if its `limit` is a positive number.",
+    read: ({ limits }) =>
+      limits.flatMap(({ name, allowed, denied }) =>
+        Object.entries({ allowed, denied }).map(([outcome, value]) => ({
+          labels: { limit: name, outcome },
+          value,
+        })),
+      ),
   },
 ];
 

@@ -20,6 +20,18 @@ export interface NamespaceReading {
   readonly unstored: number;
   /** Reads that waited for another caller's load. */
   readonly waits: number;
+  readonly loadDurations: HistogramReading;
+  /** The durations of the attempts to lock that succeeded and, below, of the others. */
+  readonly acquiredLocks: HistogramReading;
+  readonly missedLocks: HistogramReading;
+}
+
+/** The running totals of one rate limit. */
+export interface LimitReading {
+  /** Empty for the limits without a name. */
+  readonly name: string;
+  readonly allowed: number;
+  readonly denied: number;
 }
 
 export const slownessCauses = ["cpu_limit", "event_loop", "paused"] as const;
@@ -72,6 +84,7 @@ export interface NodeSnapshot {
   readonly operations: OperationsReading;
   /** The library's usage in this process, by namespace. */
   readonly namespaces: readonly NamespaceReading[];
+  readonly limits: readonly LimitReading[];
   readonly near: NearReading;
   /** Library reads, by the source that served them. Only `remote` reads need a message. */
   readonly reads: Readonly<Record<"near" | "owner" | "replica" | "remote", number>>;

@@ -15,13 +15,13 @@ beforeAll(() => {
 }, 600_000);
 
 /** Uses TypeScript's compiler, because injection needs the decorators' metadata, which esbuild doesn't emit. */
-function startApplication(): Promise<[RecipeProcess, RecipeProcess]> {
+function startApplication(text = recipe("NestJS")): Promise<[RecipeProcess, RecipeProcess]> {
   const compilerOptions = {
     ...{ target: "es2023", module: "nodenext", types: ["node"], strict: true, skipLibCheck: true },
     ...{ experimentalDecorators: true, emitDecoratorMetadata: true },
   };
   const project = projectWith(tools, {
-    "app.mts": recipe("NestJS"),
+    "app.mts": text,
     "tsconfig.json": JSON.stringify({ compilerOptions, files: ["app.mts"] }),
   });
   const compiler = join(root, "node_modules/typescript/bin/tsc");
@@ -67,4 +67,14 @@ test("the NestJS application gives values its TTL, and repeats a request without
   const [app] = await startApplication();
   await expectTtl(app, 'app.get(Cache).wrap("tax", () => 1)', "keyv:shop:tax", 60_000);
   for (const path of ["/products", "/products/1"]) await expectCost(app, () => get(app, path), 0);
+});
+
+test("the throttling recipe counts the requests of all processes, and sends the guard's headers", async () => {
+  const apps = await startApplication(recipe("Throttling"));
+  const responses: Response[] = [];
+  for (let i = 0; i < 12; i++) responses.push(await send(apps[i % 2]!, "/"));
+  expect(responses.map(({ status, headers }) => `${status} ${headers.get("x-ratelimit-remaining")}`)).toEqual(
+    [...Array.from({ length: 10 }, (_, i) => `200 ${9 - i}`), ...["429 null", "429 null"]],
+  );
+  expect(responses[10]!.headers.get("retry-after")).toBe("60");
 });

@@ -226,15 +226,60 @@ test("the feature flag recipe keeps concurrent changes", async () => {
   });
 });
 
-test("the lock recipe releases its lock, gets rising tokens, and skips the work while another process holds it", async () => {
+test("the lock recipe releases its lock, gets rising tokens, and fails while another process holds it", async () => {
   const project = projectOf(recipe("Locks"));
   const holder = new RecipeProcess(project);
-  const token = /^UPDATE .* (\S+)\n$/.exec(await holder.output())![1];
-  expect(await holder.evaluate("String(lock.token)")).toBe(token);
-  expect(await holder.evaluate('(await cache.lock("invoices", { ttl: "1h" })).token > lock.token')).toBe(
+  const token = /^UPDATE .* (\d{25})\n$/.exec(await holder.output())![1];
+  expect(await holder.evaluate(`(await cache.lock("invoices", { ttl: "1h" })).token > "${token}"`)).toBe(
     true,
   );
-  expect(await new RecipeProcess(project).output()).toBe("");
+  const { program } = new RecipeProcess(project);
+  await program.exited;
+  expect([program.stdout, program.stderr]).toEqual(["", expect.stringContaining("LOCK_HELD")]);
+});
+
+test("the memoize recipe shares results, and removes them everywhere", async () => {
+  const [one, other] = await twoProcesses(recipe("Memoizing a function"));
+  expect(await one.output()).toBe("[ { tenant: 't7', status: 'open' } ]\n");
+  for (const remove of [
+    'listOrders.invalidate("t7", { status: "paid" })',
+    'cache.invalidateTag("orders:t7")',
+  ]) {
+    await one.evaluate('listOrders("t7", { status: "paid" })');
+    expect(await other.keys()).toHaveLength(1);
+    await other.evaluate(remove);
+    expect(await one.keys()).toEqual([]);
+  }
+});
+
+test("the recipe for errors doesn't serve the stale value of a deleted row", async () => {
+  const app = new RecipeProcess(projectOf(recipe("Errors that a stale value must not cover")));
+  await app.evaluate('users.set("2", { id: "2" }).then(() => users.expire("2"))');
+  expect(await app.evaluate('findUser("2").catch((error) => error instanceof NotFound)')).toBe(true);
+  expect([await app.evaluate('findUser("1")'), await app.evaluate('users.entry("2")')]).toEqual([
+    { id: "1" },
+    undefined,
+  ]);
+});
+
+test("the recipe for costs doesn't count a denied call, and resets its limit", async () => {
+  const app = new RecipeProcess(projectOf(recipe("Costs, reading and resetting")));
+  expect(await app.evaluate('cache.peekRateLimit("t7", plan)')).toMatchObject({ remaining: 1_000 });
+  expect(await app.output()).toBe("false\n400\n");
+});
+
+test("the recipe for all devices ends a user's sessions in all processes", async () => {
+  const [one, other] = await twoProcesses(recipe("Logging out all devices"));
+  for (const [id, user] of [
+    ["phone", "alice"],
+    ["laptop", "alice"],
+    ["tablet", "bob"],
+  ])
+    await one.evaluate(`new Promise((resolve) => store.set("${id}", { user: "${user}" }, resolve))`);
+  await other.evaluate('logOutEverywhere("alice")');
+  expect(await one.evaluate("new Promise((resolve) => store.all((_, all) => resolve(all)))")).toEqual({
+    tablet: { user: "bob" },
+  });
 });
 
 test("the test recipe expires its entry without waiting", async () => {

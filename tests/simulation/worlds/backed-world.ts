@@ -8,7 +8,7 @@ import { backedCache } from "../../../src/adapters/store.ts";
 import { RingcacheError } from "../../../src/base/errors.ts";
 import { sleep } from "../../../src/base/runtime.ts";
 import { atomicBatchOf, everyPartition } from "../../../src/engine/keyspace/operation.ts";
-import { unrestorableTag } from "../../../src/engine/keyspace/unrestorable-tag.ts";
+import { unrestorableTag } from "../../../src/engine/keyspace/reserved-tags.ts";
 import { clearAll } from "../../../src/engine/operations/databases.ts";
 import type { BackedCache } from "../../../src/library/backed/backed-cache.ts";
 import { settledBatch } from "../../../src/library/encoding/results.ts";

@@ -12,7 +12,7 @@ import {
   tagsMax,
   typeOf,
 } from "../../../storage/extension.ts";
-import { keyOf, Span, spanOf } from "../../../storage/span.ts";
+import { type Key, keyOf, Span, spanOf } from "../../../storage/span.ts";
 import { At } from "../../arguments/fields.ts";
 import type { Bytes } from "../../arguments/layout.ts";
 import { Entry, flaggedBytes } from "../../keyspace/entry.ts";
@@ -28,8 +28,10 @@ import {
   type Operation,
   ofKey,
   operation,
+  type Request,
 } from "../../keyspace/operation.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
+import { hasSchema, schemaTagIn } from "../../keyspace/reserved-tags.ts";
 import { ok, type Result } from "../../keyspace/result.ts";
 import { withKeyExpiry } from "../../keyspace/timed-hash.ts";
 import { storeCollection } from "./collections.ts";
@@ -58,6 +60,8 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
    * means absent.
    */
   readonly if?: "absent" | "present" | Version | { readonly value: Uint8Array | undefined };
+  /** For `if`, an entry whose schema version differs from that in `tags` is absent. 0.9.0 ignores it. */
+  readonly isWithinSchema?: boolean;
   /**
    * Completes a single-flight load. The value is passed to the waiters, and stored unless the key was written
    * or invalidated meanwhile: see `loads.ts`.
@@ -109,6 +113,7 @@ const basisShift = 1;
 const basisMask = 3;
 /** {@link Put.isLoaded}, which every completion of a load implies. */
 const givenLoaded = 8;
+const givenWithinSchema = 16;
 const conditions = PutFlag.ifAbsent | PutFlag.ifPresent | PutFlag.ifVersion | PutFlag.ifValue;
 
 export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operation {
@@ -123,7 +128,8 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
   const entryFlags =
     (put.isCounter === true ? flags | givenCounter : flags) +
     ((put.basis ?? Basis.source) << basisShift) +
-    (put.isLoaded === true || put.token !== undefined ? givenLoaded : 0);
+    (put.isLoaded === true || put.token !== undefined ? givenLoaded : 0) +
+    (put.isWithinSchema === true ? givenWithinSchema : 0);
   const code = put.turn === undefined ? Code.put : put.isUnsaved === true ? Code.putUnsaved : Code.putInTurn;
   // Filled by position, because `operation` would look up each name on this hot path.
   const numbers = new Array<number>(layouts[code]!.numbers.length);
@@ -215,7 +221,7 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
   if (plainBytes > valueSizeBytesMax) return { failure: "ERR the value is too large" };
   if ((flags & PutFlag.ofToken) !== 0) {
     const basis = ((given >> basisShift) & basisMask) as Basis;
-    const found = foundResult(value, given & givenFlags, plainBytes, basis === Basis.stale);
+    const found = foundResult(value, given & givenFlags, plainBytes, basis === Basis.stale, tags);
     const isNothing = (given & Flag.nothing) !== 0;
     const unconditional = { code: Code.put, keys, values, numbers, flags: flags & ~PutFlag.ofToken };
     const token = { ownershipEpoch: since, id: lsn };
@@ -230,7 +236,7 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
   }
   const condition = flags & conditions;
   if (condition !== 0) {
-    const before = condition === PutFlag.ifVersion ? space.find(key) : space.peek(key);
+    const before = condition === PutFlag.ifVersion ? space.find(key) : entryFor(space, key, given, tags);
     if (!holds(before, flags, expected, lsn + space.carriedLsns(since)))
       return [0, before === undefined ? 0 : space.born, before?.writtenAt ?? 0];
   }
@@ -258,6 +264,13 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
   );
   return [1, space.born, space.version];
 };
+
+/** The entry that a condition on the key's existence or value refers to. */
+function entryFor(space: Keyspace, key: Key, given: number, tags: readonly Span[]): Entry | undefined {
+  const entry = space.peek(key);
+  if (entry === undefined || (given & givenWithinSchema) === 0) return entry;
+  return hasSchema(entry, schemaTagIn(tags.map(({ buffer }) => buffer))) ? entry : undefined;
+}
 
 function storedFlags(given: number, putFlags: number): number {
   if ((given & givenCounter) !== 0) return ((given & givenFlags) | Flag.counter) >>> 0;
@@ -378,6 +391,11 @@ export function isNegative({ flags }: Pick<Found, "flags">): boolean {
 /** Options of {@link find} and {@link nearFind}. */
 export const FindFlag = { withNegative: 1, withStale: 2, withoutValue: 4 } as const;
 
+/** Whether the request is the library's `has`, which reads metadata because the entry's schema version matters. */
+export function isExistenceCheck(request: Request): boolean {
+  return request.code === Code.find && (request.flags & FindFlag.withoutValue) !== 0;
+}
+
 /**
  * Returns the entry with all its metadata, or null. Includes stale and negative entries. {@link foundOf}
  * decodes the result.
@@ -446,8 +464,14 @@ export function resultOf(
 }
 
 /** A result in the format of {@link find}, for a value that was just loaded. */
-function foundResult(value: Span, flags: number, plainBytes: number, isStale: boolean): Result {
-  return [value, flags, 0, 0, isStale ? 1 : 0, 0, 0, plainBytes, [], 0, 0, 0];
+function foundResult(
+  value: Span,
+  flags: number,
+  plainBytes: number,
+  isStale: boolean,
+  tags: readonly Span[],
+): Result {
+  return [value, flags, 0, 0, isStale ? 1 : 0, 0, 0, plainBytes, tags, 0, 0, 0];
 }
 
 /** Decodes the result of {@link find}. The bytes are valid only as long as the result's. */

@@ -10,7 +10,15 @@ import type { Entry } from "../../keyspace/entry.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { noBytes } from "../../keyspace/limits.ts";
-import { Code, layouts, type Operation, operation, type Request } from "../../keyspace/operation.ts";
+import {
+  Code,
+  layouts,
+  type Operation,
+  onlyUnversioned,
+  operation,
+  type Request,
+} from "../../keyspace/operation.ts";
+import { satisfies, schemaTagIn } from "../../keyspace/reserved-tags.ts";
 import type { Result } from "../../keyspace/result.ts";
 import { copyOfFound, type Found, foundOf, resultOf } from "./entries.ts";
 import {
@@ -46,6 +54,8 @@ export interface LoadRequest {
   readonly isForced?: boolean;
   /** The session of a reader that will keep the result in its near cache; absent otherwise. */
   readonly reader?: number | undefined;
+  /** An entry that doesn't {@link satisfies satisfy} these is loaded again. 0.9.0 ignores them. */
+  readonly tags?: readonly Buffer[];
 }
 
 export interface Loaded {
@@ -57,16 +67,14 @@ export interface Loaded {
    * callers may not be valid for this one.
    */
   readonly isLate: boolean;
-  /** The entry. With `granted` and `others`, it is stale or due for an early refresh. */
+  /** The entry. With `granted` and `others`, it is stale, due for an early refresh, or lacks the request's tags. */
   readonly found: Found | undefined;
-  /** Why the load failed. */
+  /** See {@link Abandonment.message}. */
   readonly message: string;
-  /** What the factory threw, as its caller encoded it; undefined if it didn't. */
-  readonly cause: string | undefined;
 }
 
 export function loadOf(key: Uint8Array, load: LoadRequest): Operation {
-  const { holder = "", call, lifeMs, waitMs, eager, waitsForLoad, reader = -1 } = load;
+  const { holder = "", call, lifeMs, waitMs, eager, waitsForLoad, reader = -1, tags = [] } = load;
   return operation(Code.load, [key], {
     flags: load.isForced === true ? forced : waitsForLoad ? 1 : 0,
     call,
@@ -75,10 +83,11 @@ export function loadOf(key: Uint8Array, load: LoadRequest): Operation {
     eager,
     reader,
     holder: Buffer.from(holder, "latin1"),
+    tags,
   });
 }
 
-type LoadTerms = Pick<LoadRequest, "call" | "lifeMs" | "eager">;
+type LoadTerms = Required<Pick<LoadRequest, "call" | "lifeMs" | "eager" | "tags">>;
 
 const noHolder = [spanOf(noBytes)];
 
@@ -86,7 +95,7 @@ const noHolder = [spanOf(noBytes)];
  * Combines a `get`, `find` or `nearFind` with the load that would follow its miss. A hit has the result of the read, as
  * does any answer from this node's replica. {@link isLoaded} tells the results apart.
  */
-export function readOrLoadOf(read: Operation, { call, lifeMs, eager }: LoadTerms): Operation {
+export function readOrLoadOf(read: Operation, { call, lifeMs, eager, tags }: LoadTerms): Operation {
   const { code, keys } = read;
   // Filled by position, because `operation` would look up each name on this hot path.
   const numbers = new Array<number>(layouts[Code.load]!.numbers.length);
@@ -98,7 +107,7 @@ export function readOrLoadOf(read: Operation, { call, lifeMs, eager }: LoadTerms
   return {
     code: Code.load,
     keys,
-    values: noHolder,
+    values: tags.length === 0 ? noHolder : [...noHolder, ...tags.map((tag) => spanOf(tag))],
     numbers,
     flags: code === Code.get ? afterGet : afterFind,
   };
@@ -111,6 +120,12 @@ export function readCodeOf(request: Request): Request["code"] {
   return hasReader(request) ? Code.nearFind : Code.find;
 }
 
+/** The read of a {@link readOrLoadOf}, without its load. */
+export function readIn(load: Operation): Operation {
+  const code = readCodeOf(load) as Code;
+  return { ...load, code, flags: code === Code.get ? onlyUnversioned : 0 };
+}
+
 /** Whether a result of {@link load} is one for {@link loadedOf}, rather than that of a read. */
 export function isLoaded(result: Result): result is readonly Result[] {
   return Array.isArray(result) && typeof result[0] === "number";
@@ -119,7 +134,7 @@ export function isLoaded(result: Result): result is readonly Result[] {
 /** The same load with another {@link LoadRequest.holder}. Any other request is returned as it is. */
 export function withHolder(request: Request, holder: string): Request {
   if (request.code !== Code.load || request.flags === untilRemoved) return request;
-  return { ...request, values: [spanOf(Buffer.from(holder, "latin1"))] };
+  return { ...request, values: request.values.with(At.load.holder, spanOf(Buffer.from(holder, "latin1"))) };
 }
 
 /** Whether the load has a {@link LoadRequest.reader}. */
@@ -139,12 +154,11 @@ export function withFound(result: Result, change: (found: Result) => Result): Re
 
 /** Decodes the result of {@link load}. The bytes are valid only as long as the result's. */
 export function loadedOf(result: Result): Loaded {
-  const [status, ownershipEpoch, id, found, message, cause] = result as readonly [
+  const [status, ownershipEpoch, id, found, message] = result as readonly [
     Status,
     number,
     number,
     Result,
-    Span?,
     Span?,
   ];
   return {
@@ -153,7 +167,6 @@ export function loadedOf(result: Result): Loaded {
     isLate: status === Status.late,
     found: foundOf(found),
     message: message === undefined ? "" : message.buffer.toString("utf8"),
-    cause: cause?.buffer.toString("utf8"),
   };
 }
 
@@ -179,6 +192,7 @@ export function waitUntilRemoved(key: Uint8Array, waitMs: number): Operation {
     eager: 0,
     reader: -1,
     holder: noBytes,
+    tags: [],
   });
 }
 
@@ -202,16 +216,23 @@ export const load: Execute = (space, request) => {
   const reader = numbers[At.load.reader]!;
   if (flags === untilRemoved) return awaitChange(space, key, waitMs);
   if (flags === afterGet) {
+    const { hits, misses } = space;
     const value = get(space, request);
-    if (value !== null) return value;
+    if (value !== null && schemaTagIn(space.tags) === undefined) return value;
     // The next lookup counts the request.
-    space.misses--;
+    Object.assign(space, { hits, misses });
   }
   const entry = space.find(key);
-  if (flags === forced || entry === undefined || entry.isStale || isDueForRefresh(space, entry, eager))
-    return beginOrJoin(space, request, entry);
+  const isUsable = entry !== undefined && satisfies(entry, requiredTagsOf(request));
+  if (flags === forced || !isUsable || entry.isStale || isDueForRefresh(space, entry, eager))
+    return beginOrJoin(space, request, entry, isUsable);
   return hitOf(request, resultOf(space, entry, reader < 0 ? -1 : space.readers?.register(reader, key)));
 };
+
+/** See {@link LoadRequest.tags}. */
+export function requiredTagsOf({ values }: Operation): Buffer[] {
+  return values.slice(At.load.tags).map(({ buffer }) => buffer);
+}
 
 /** Whether the request is a load that any fresh entry can answer, with {@link hitOf}. */
 export function acceptsHit(request: Request): boolean {
@@ -227,6 +248,7 @@ function beginOrJoin(
   space: Keyspace,
   { keys, numbers, values, flags }: Operation,
   entry: Entry | undefined,
+  isUsable: boolean,
 ): Result {
   const call = numbers[At.load.call]!;
   const lifeMs = numbers[At.load.lifeMs]!;
@@ -240,15 +262,14 @@ function beginOrJoin(
   if (granted !== undefined) return [Status.granted, space.ownershipEpoch, granted.id, found];
   const running = flags === forced ? undefined : loads.of(name);
   if (running !== undefined) {
-    const waitsForLoad = waitMs > 0 && (entry === undefined || (flags === 1 && entry.isStale));
+    const waitsForLoad = waitMs > 0 && (!isUsable || (flags === 1 && entry!.isStale));
     if (!waitsForLoad)
       return [running.isLate ? Status.late : Status.others, space.ownershipEpoch, running.id, found];
     if (loads.isFull) return [Status.full, 0, 0, found];
     space.awaited = { what: running, waitMs };
     return null;
   }
-  if (flags !== forced && entry !== undefined && loads.isBackingOff(name))
-    return [Status.others, 0, 0, found];
+  if (flags !== forced && isUsable && loads.isBackingOff(name)) return [Status.others, 0, 0, found];
   if (lifeMs === 0) return [Status.again, 0, 0, found];
   const begun = loads.begin(name, holder, call, lifeMs, space.host?.windows?.current);
   return begun === undefined
@@ -280,22 +301,20 @@ const nestedFlag = 4;
 export interface Abandonment {
   readonly outcome: keyof typeof Outcome;
   readonly basis?: Basis;
+  /** For the waiters: why the load failed or, with `nothing`, the loader's schema version unless that is 0. */
   readonly message?: string;
-  /** See {@link Loaded.cause}. */
-  readonly cause?: string | undefined;
   /** Backoff before the next load, which applies only while there is a stale value. */
   readonly backoffMs?: number;
 }
 
 export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonment): Operation {
-  const { outcome, basis = Basis.source, message = "", cause, backoffMs = 0 } = abandonment;
+  const { outcome, basis = Basis.source, message = "", backoffMs = 0 } = abandonment;
   return operation(Code.abandon, [key], {
     flags: Outcome[outcome] | (basis === Basis.source ? 0 : nestedFlag),
     ownershipEpoch: token.ownershipEpoch,
     id: token.id,
     backoffMs,
     message: Buffer.from(message),
-    cause: cause === undefined ? undefined : Buffer.from(cause),
   });
 }
 
@@ -310,7 +329,7 @@ export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
   const entry = space.peekAny(keys[0]!);
   const outcome = flags & ~nestedFlag;
   const found = outcome === Outcome.nothing || entry === undefined ? null : resultOf(space, entry);
-  const reason = values.map(({ buffer }) => new Span().of(buffer));
+  const message = new Span().of(values[At.abandon.message]!.buffer);
   // A load without a value reports no tags, so any invalidation may have affected it.
   const isOutdated = outcome === Outcome.nothing && running.isLate;
   if (outcome !== flags) space.host?.windows?.nestedLoadEnded?.();
@@ -319,7 +338,7 @@ export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
   notifyWaiters(
     space,
     running,
-    [statusOf[outcome as 0] ?? Status.again, ...limit, found, ...reason],
+    [statusOf[outcome as 0] ?? Status.again, ...limit, found, message],
     isOutdated,
   );
   return isExposed ? 0 : 1;

@@ -1,8 +1,9 @@
 /** Counts calls in the window of a rate-limit counter. The window ends when the counter expires. */
 
 import { isCounter } from "../../../storage/extension.ts";
-import type { Key } from "../../../storage/span.ts";
+import { integerBytesMax } from "../../../storage/integer.ts";
 import { At } from "../../arguments/fields.ts";
+import type { Entry } from "../../keyspace/entry.ts";
 import { fromNow, ttlMsAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Code, type Operation, operation } from "../../keyspace/operation.ts";
@@ -28,8 +29,14 @@ export interface EarlyReport {
   readonly agesMs: readonly number[];
 }
 
+/** A call that counts only if the count then stays within the limit. */
+export interface Charge {
+  readonly cost: number;
+  readonly limit: number;
+}
+
 export interface WindowCount {
-  /** The count, or a failure. Null if there was only a report, and its window has ended. */
+  /** The count, or a failure. Null if no window is open, and there was nothing to count. */
   readonly sum: Result;
   readonly ttlMs: number;
   /** The counter's expiry on its partition's clock. */
@@ -38,31 +45,47 @@ export interface WindowCount {
   readonly isSameWindow: boolean;
   /** How many of the early calls were counted. */
   readonly earlyCalls: number;
+  /** The {@link Charge} would have exceeded the limit, so `sum` lacks it. */
+  readonly isDenied: boolean;
 }
 
 const zero = Buffer.from("0");
 
-/** Counts the reports and, unless `expiry` is 0, one more call, which starts a window with that expiry if there is none. */
-export function countOf(key: Uint8Array, expiry: number, report?: Report, early?: EarlyReport): Operation {
-  return operation(Code.countCalls, [key], {
-    expiry,
-    calls: report?.calls ?? 0,
-    windowId: report?.windowId ?? -1,
-    windowMs: early?.windowMs,
-    startAgeMs: early?.startAgeMs,
-    agesMs: early?.agesMs ?? [],
+/**
+ * Counts the reports and, unless `expiry` is 0, one more call, which starts a window with that expiry if there is none.
+ * Without a `charge`, that call costs 1 and always counts.
+ */
+export function countOf(
+  key: Uint8Array,
+  expiry: number,
+  report?: Report,
+  early?: EarlyReport,
+  charge?: Charge,
+): Operation {
+  const { calls = 0, windowId = -1 } = report ?? {};
+  const { windowMs, startAgeMs, agesMs = [] } = early ?? {};
+  const reported = { expiry, calls, windowId, windowMs, startAgeMs, agesMs };
+  if (charge === undefined) return operation(Code.countCalls, [key], reported);
+  const { cost, limit } = charge;
+  return operation(Code.countAllowed, [key], {
+    ...reported,
+    windowMs: windowMs ?? 0,
+    startAgeMs: startAgeMs ?? 0,
+    cost,
+    limit,
   });
 }
 
 export function windowCountOf(result: Result): WindowCount {
-  const [sum, ttlMs, windowId, isSameWindow, earlyCalls = 0] = result as readonly [
+  const [sum, ttlMs, windowId, isSameWindow, earlyCalls = 0, isDenied] = result as readonly [
     Result,
     number,
     number,
     number,
     number?,
+    number?,
   ];
-  return { sum, ttlMs, windowId, isSameWindow: isSameWindow === 1, earlyCalls };
+  return { sum, ttlMs, windowId, isSameWindow: isSameWindow === 1, earlyCalls, isDenied: isDenied === 1 };
 }
 
 /**
@@ -71,18 +94,27 @@ export function windowCountOf(result: Result): WindowCount {
  * After an early report, even an empty one, the counter stays as a stale entry for another window length. Otherwise early
  * calls could start a window that overlaps it, and each process could gain a subject another limit.
  */
-export const countCalls: Execute = (space, { keys, numbers }) => {
+export const countCalls: Execute = (space, request) => {
+  const { keys, numbers } = request;
   const key = keys[0]!;
   const callExpiry = numbers[At.countCalls.expiry]!;
-  const reported = numbers[At.countCalls.calls]!;
-  const windowId = numbers[At.countCalls.windowId]!;
   const windowMs = numbers[At.countCalls.windowMs] ?? 0;
   const found = space.peek(key);
   const foundId = found?.expiresAtMs;
-  const isSameWindow = foundId === windowId;
-  const agesMs = earlyAgesIn(space, key, numbers);
+  const isSameWindow = foundId === numbers[At.countCalls.windowId];
+  const agesMs = earlyAgesIn(space, request);
   if (callExpiry === 0 && !isSameWindow && agesMs.length === 0) return [null, 0, 0, 0];
-  const calls = (isSameWindow ? reported : 0) + agesMs.length + (callExpiry === 0 ? 0 : 1);
+  const reported = (isSameWindow ? numbers[At.countCalls.calls]! : 0) + agesMs.length;
+  const { cost, limit } = chargeIn(request);
+  const before = found === undefined ? 0 : countIn(found);
+  const isDenied = before + reported + cost > limit;
+  const calls = isDenied ? reported : reported + cost;
+  const resultOf = (sum: Result, expiresAtMs = 0): Result => {
+    const result = [sum, ttlMsAt(expiresAtMs, space.nowMs), expiresAtMs, Number(isSameWindow)];
+    return agesMs.length === 0 && !isDenied ? result : [...result, agesMs.length, Number(isDenied)];
+  };
+  // A denied call writes nothing, so a flood of them isn't replicated.
+  if (isDenied && calls === 0 && foundId !== 0) return resultOf(found === undefined ? null : before, foundId);
   const expiry = agesMs.length === 0 ? callExpiry : fromNow(windowMs - agesMs[0]!);
   const store = (value: Buffer, expiry: number): Result =>
     step(space, put, putOf(key.buffer, value, { expiry, staleMs: windowMs, isCounter: true }));
@@ -92,18 +124,29 @@ export const countCalls: Execute = (space, { keys, numbers }) => {
   const sum = step(space, add, { code: Code.add, keys, values: [], numbers: [calls], flags: 0 });
   // Another command has stored the counter without an expiry.
   if (foundId === 0) step(space, expire, operation(Code.expire, [key.buffer], { expiry }));
-  const expiresAtMs = space.peek(key)?.expiresAtMs ?? 0;
-  const result = [sum, ttlMsAt(expiresAtMs, space.nowMs), expiresAtMs, Number(isSameWindow)];
-  return agesMs.length === 0 ? result : [...result, agesMs.length];
+  return resultOf(sum, space.peek(key)?.expiresAtMs);
 };
 
+function chargeIn({ code, numbers }: Operation): Charge {
+  if (code === Code.countAllowed)
+    return { cost: numbers[At.countAllowed.cost]!, limit: numbers[At.countAllowed.limit]! };
+  return { cost: numbers[At.countCalls.expiry] === 0 ? 0 : 1, limit: Infinity };
+}
+
+/** NaN unless the entry is a number, so that `add` reports the failure. */
+function countIn(entry: Entry): number {
+  return entry.isOpaque || entry.storedBytes > integerBytesMax
+    ? Number.NaN
+    : Number(entry.stored.toString("latin1"));
+}
+
 /** The ages of the early calls that count. See {@link EarlyReport}. */
-function earlyAgesIn(space: Keyspace, key: Key, numbers: readonly number[]): number[] {
-  const agesMs = numbers.slice(At.countCalls.agesMs);
+function earlyAgesIn(space: Keyspace, { code, keys, numbers }: Operation): number[] {
+  const agesMs = numbers.slice(code === Code.countAllowed ? At.countAllowed.agesMs : At.countCalls.agesMs);
   if (agesMs.length === 0) return agesMs;
   const windowMs = numbers[At.countCalls.windowMs]!;
   const startAgeMs = numbers[At.countCalls.startAgeMs]!;
-  const sinceEndMs = Math.floor(space.nowMs) - (space.peekAny(key)?.expiresAtMs ?? 0);
+  const sinceEndMs = Math.floor(space.nowMs) - (space.peekAny(keys[0]!)?.expiresAtMs ?? 0);
   const ageMsMax = sinceEndMs < 0 ? sinceEndMs + windowMs : Math.min(sinceEndMs, startAgeMs);
   return agesMs.filter((ageMs) => ageMs <= ageMsMax && ageMs < windowMs);
 }

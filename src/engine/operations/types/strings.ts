@@ -8,23 +8,25 @@ import { datedBytes } from "../../keyspace/entry.ts";
 import { expiryAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { expiresAtMsMax, noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
-import type { ArgumentsOf, Code, Operation } from "../../keyspace/operation.ts";
+import { type ArgumentsOf, type Code, type Operation, onlyUnversioned } from "../../keyspace/operation.ts";
+import { hasSchema, schemaTagIn } from "../../keyspace/reserved-tags.ts";
 import { ok, type Result, stringTooLong, wrongType } from "../../keyspace/result.ts";
 import { addDecimals, decimalBytesMax } from "./decimal.ts";
 
 export type Execute = (space: Keyspace, operation: Operation) => Result;
 
 /** Conditions and options of {@link set}. */
-/** `dated` is as `Put.isDated`, and can be combined only with `ifAbsent`. 0.9.0 ignores it. */
+/** `dated` is as `Put.isDated` with `Put.isWithinSchema`, and can be combined only with `ifAbsent`. 0.9.0 ignores it. */
 export const SetFlag = { ifAbsent: 1, ifPresent: 2, get: 4, keepExpiry: 8, dated: 16 } as const;
 
 const notAnInteger: Result = { failure: "ERR value is not an integer or out of range" };
 const notAFloat: Result = { failure: "ERR value is not a valid float" };
 
 /** Returns the value, or null. */
-export const get: Execute = (space, { keys }) => {
+export const get: Execute = (space, { keys, flags }) => {
   const value = space.read(keys[0]!);
-  return space.type === Type.string ? value : wrongType;
+  if (space.type !== Type.string) return wrongType;
+  return flags === onlyUnversioned && schemaTagIn(space.tags) !== undefined ? null : value;
 };
 
 /** Returns the value and its TTL in milliseconds (0 for none), or null. */
@@ -46,8 +48,8 @@ export const set: Execute = (space, { keys, values, numbers, flags }) => {
     return ok;
   }
   if ((flags & SetFlag.dated) !== 0) {
-    if ((flags & SetFlag.ifAbsent) !== 0 && space.store.access.find(space.hash(key), key, space.nowMs) !== 0)
-      return null;
+    const before = (flags & SetFlag.ifAbsent) === 0 ? undefined : space.peek(key);
+    if (before !== undefined && hasSchema(before, undefined)) return null;
     space.setFlagged(
       key,
       datedBytes(Math.floor(space.nowMs), value),

@@ -372,7 +372,7 @@ export class ThreadNode implements NodeHandle {
   }
 
   #reportUsage(): void {
-    this.#link.post({ type: "usage", namespaces: this.namespaces.read(), ...this.#tracker.takeUsed() });
+    this.#link.post({ type: "usage", readings: this.namespaces.read(), ...this.#tracker.takeUsed() });
   }
 }
 

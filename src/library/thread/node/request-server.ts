@@ -75,8 +75,8 @@ export class RequestServer {
   }
 
   /** Adds the application's counters to the node's metrics, and passes its hits on to the owners. */
-  record({ namespaces, partitions, hashes }: Usage): void {
-    for (const reading of namespaces) Object.assign(this.#handle.namespaces.of(reading.namespace), reading);
+  record({ readings, partitions, hashes }: Usage): void {
+    this.#handle.namespaces.reported = readings;
     if (this.#near === undefined) return;
     const { publisher, reader } = this.#near;
     const sources = new Map<number, Source | undefined>();

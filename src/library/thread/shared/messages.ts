@@ -8,8 +8,8 @@ import type { ExitStep } from "../../../process/process-exit.ts";
 import type { StatusReport } from "../../../reports/report.ts";
 import type { UnsavedReport } from "../../../reports/unsaved-report.ts";
 import type { LogLevel } from "../../../telemetry/log-events.ts";
+import type { LibraryReadings } from "../../../telemetry/metrics/namespaces.ts";
 import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
-import type { NamespaceReading } from "../../../telemetry/metrics/snapshot.ts";
 import type { Attributes } from "../../../telemetry/tracing.ts";
 import type { NodeFacts } from "../../node/node-handle.ts";
 import type { NetworkDefaults } from "./network-defaults.ts";
@@ -38,7 +38,7 @@ export interface NodeCalls {
 /** A periodic report of the counters and near-cache hits that the application's thread has recorded. */
 export interface Usage {
   readonly type: "usage";
-  readonly namespaces: readonly NamespaceReading[];
+  readonly readings: LibraryReadings;
   /** The near-cache hits since the last report, as parallel arrays. */
   readonly partitions: readonly number[];
   readonly hashes: readonly number[];

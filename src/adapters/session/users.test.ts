@@ -1,0 +1,123 @@
+/** Logging a user out on all devices. Each site has its own store, as a process has. */
+import { describe, expect, test } from "vitest";
+import {
+  addToCart,
+  cacheWithClock,
+  call,
+  type Handler,
+  type Library,
+  libraries,
+  logIn,
+  saveEnded,
+  startSite,
+  userOf,
+} from "../../../tests/adapters/session-site.ts";
+import { RingcacheSessionStore } from "../session.ts";
+
+const options = { userOf: (session: { user?: unknown }) => session.user };
+const logInAs =
+  (user: unknown): Handler =>
+  ({ session }) =>
+    Object.assign(session, { user }) && undefined;
+
+async function twoSites(library: Library) {
+  const { cache, advance } = await cacheWithClock();
+  const store = new RingcacheSessionStore(cache, options);
+  const [one, other] = [
+    await startSite(library, store),
+    await startSite(library, new RingcacheSessionStore(cache, options)),
+  ];
+  return { cache, advance, store, one, other };
+}
+
+describe.each(libraries)("with %s", (library) => {
+  test("destroyUser ends all sessions of one user, who can then log in again", async () => {
+    const { advance, store, one, other } = await twoSites(library);
+    const anonymous = await one(addToCart);
+    const switched = await one(logIn, (await one(logInAs("bob"))).cookie);
+    const devices = [await one(logIn), await other(logIn, anonymous.cookie), switched];
+    const bob = await one(logInAs("bob"), (await one(logIn)).cookie);
+    advance(3_600_000);
+    await other(addToCart, devices[0]!.cookie);
+    await other(userOf, devices[1]!.cookie);
+    await store.destroyUser("alice");
+    for (const { cookie } of devices) expect((await other(userOf, cookie)).result).toBeUndefined();
+    const again = await one(logIn);
+    expect([(await other(userOf, bob.cookie)).result, (await other(userOf, again.cookie)).result]).toEqual([
+      "bob",
+      "alice",
+    ]);
+  });
+
+  test.each<[string, Handler]>([
+    ["ends", userOf],
+    ["changes", addToCart],
+    ["saves", ({ session }) => saveEnded(session)],
+  ])("a request in flight that %s its session doesn't bring it back", async (_, act) => {
+    const { store, one, other } = await twoSites(library);
+    const { cookie } = await one(logIn);
+    await other((request) => store.destroyUser("alice").then(() => act(request)), cookie);
+    expect([(await one(userOf, cookie)).result, await call(store, "length")]).toEqual([undefined, 0]);
+  });
+
+  test("a request can keep its own device logged in, by regenerating its session first", async () => {
+    const { store, one, other } = await twoSites(library);
+    const [phone, laptop] = [await one(logIn), await one(logIn)];
+    const { cookie } = await one(async (request) => {
+      await call(request.session, "regenerate");
+      await store.destroyUser("alice");
+      logIn(request);
+    }, laptop.cookie);
+    expect([(await other(userOf, cookie)).result, (await other(userOf, phone.cookie)).result]).toEqual([
+      "alice",
+      undefined,
+    ]);
+  });
+
+  test("destroyUser also ends the sessions that a release without userOf has stored", async () => {
+    const { cache, store, one } = await twoSites(library);
+    const previous = await startSite(library, new RingcacheSessionStore(cache));
+    const [active, dormant, bob] = [
+      await previous(logIn),
+      await previous(logIn),
+      await previous(logInAs("bob")),
+    ];
+    expect((await one(userOf, active.cookie)).result).toBe("alice");
+    await one((request) => store.destroyUser("alice").then(() => addToCart(request)), active.cookie);
+    const users = [];
+    for (const { cookie } of [active, dormant, bob]) users.push((await one(userOf, cookie)).result);
+    expect([users, await call(store, "length")]).toEqual([[undefined, undefined, "bob"], 1]);
+  });
+
+  test("sessions survive a new version of the cache", async () => {
+    const { cache } = await cacheWithClock();
+    const siteOf = (version: number) =>
+      startSite(library, new RingcacheSessionStore(cache.namespace("app", { version })));
+    const { cookie } = await (await siteOf(1))(logIn);
+    expect((await (await siteOf(2))(userOf, cookie)).result).toBe("alice");
+  });
+});
+
+test.each([
+  [7, "7"],
+  ["7", 7],
+  [0, 0],
+  [{ toJSON: () => "5f2b" }, "5f2b"],
+  ["é".repeat(1_000), "é".repeat(1_000)],
+])("the user %o is logged out, but only in its own store", async (stored, given) => {
+  const { cache } = await cacheWithClock();
+  const stores = ["a", "b"].map((tenant) => new RingcacheSessionStore(cache.namespace(tenant), options));
+  for (const store of stores) await call(store, "set", "id", { user: stored });
+  await stores[0]!.destroyUser(given);
+  expect(await Promise.all(stores.map((store) => call(store, "length")))).toEqual([0, 1]);
+});
+
+test("a missing userOf, and a user that isn't an ID, are errors", async () => {
+  const { cache } = await cacheWithClock();
+  await expect(new RingcacheSessionStore(cache).destroyUser("alice")).rejects.toThrow(
+    "needs the option userOf",
+  );
+  const store = new RingcacheSessionStore(cache, options);
+  await expect(store.destroyUser(undefined as never)).rejects.toMatchObject({ code: "KEY_INVALID" });
+  await expect(call(store, "set", "id", { user: { id: 1 } })).rejects.toThrow("must be an ID");
+});

@@ -1,0 +1,62 @@
+/** The tags that have a meaning to ringcache itself. */
+import { decodeExtension, Flag } from "../../storage/extension.ts";
+
+/**
+ * The tag of entries that are valid only if they have seen every invalidation. A backup or a disk may hold an entry without
+ * the invalidation that followed it, so these entries never return from either.
+ */
+export const unrestorableTag = "ringcache:volatile";
+
+export const unrestorableTagBytes: Buffer = Buffer.from(unrestorableTag);
+
+/** `stored`: an entry's stored value, or at least the extension with which it starts. */
+export function isUnrestorable(flags: number, stored: Buffer): boolean {
+  const length = flags & Flag.length;
+  return (
+    length > 0 &&
+    decodeExtension(stored.subarray(0, length)).tags.some((tag) => tag.equals(unrestorableTagBytes))
+  );
+}
+
+/**
+ * An entry's *schema version* is the library option `version` of the cache that stored it. It is kept as the entry's first
+ * tag, so replicas, disks and backups preserve it. An entry without that tag has version 0.
+ */
+export const schemaTagPrefix = "ringcache:version:";
+const prefix = Buffer.from(schemaTagPrefix);
+
+/** The part of an entry that decides which callers may use it. */
+export interface Tagged {
+  readonly flags: number;
+  readonly tags: readonly Buffer[];
+}
+
+export function schemaTagIn(tags: readonly Buffer[]): Buffer | undefined {
+  const first = tags[0];
+  const isLonger = first !== undefined && first.length > prefix.length;
+  return isLonger && prefix.compare(first, 0, prefix.length) === 0 ? first : undefined;
+}
+
+export function withoutSchemaTag(tags: readonly Buffer[]): readonly Buffer[] {
+  return schemaTagIn(tags) === undefined ? tags : tags.slice(1);
+}
+
+/** Locks, rate-limit counters and collections have no schema version, and no load may replace them. */
+function isValue({ flags }: Tagged): boolean {
+  return (flags & (Flag.pinned | Flag.collection)) === 0;
+}
+
+/** Whether the entry exists for a caller with this schema tag. Undefined stands for version 0. */
+export function hasSchema(entry: Tagged, schemaTag: Buffer | undefined): boolean {
+  const own = schemaTagIn(entry.tags);
+  return (own && schemaTag ? own.equals(schemaTag) : own === schemaTag) || !isValue(entry);
+}
+
+/**
+ * Whether the entry can answer a load whose own result would get the tags `required`, which begin with its schema tag.
+ * An entry that lacks one of them may have missed an invalidation.
+ */
+export function satisfies(entry: Tagged, required: readonly Buffer[]): boolean {
+  if (!hasSchema(entry, schemaTagIn(required))) return false;
+  return required.every((tag) => entry.tags.some((own) => own.equals(tag))) || !isValue(entry);
+}

@@ -1,0 +1,96 @@
+import * as fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { entryPoints } from "../../tests/support/entry-points.ts";
+import { createTestCache } from "../testing.ts";
+
+describe.each(entryPoints)("$name", (entryPoint) => {
+  const cluster = entryPoint.cluster();
+
+  test("denied calls don't count, so a tenant that raises its limit from 10 to 100 has 90 calls left", async () => {
+    const cache = await cluster.open({ partitions: 4 });
+    for (const tolerance of [0, 0.1]) {
+      const allowed = async (limit: number) => {
+        let count = 0;
+        for (let i = 0; i < 120; i++)
+          count += Number(
+            (await cache.rateLimit(`${tolerance}`, { name: "plan", limit, window: "1h", tolerance })).allowed,
+          );
+        return count;
+      };
+      expect([await allowed(10), await allowed(100)]).toEqual([10, 90]);
+    }
+    expect(await cache.metrics()).toContain(
+      'ringcache_rate_limit_calls_total{limit="plan",outcome="denied"} 280',
+    );
+  });
+
+  test("concurrent calls of different costs use up the limit exactly", async () => {
+    const cache = await cluster.open({ role: "client", partitions: 4 });
+    const costs = Array.from({ length: 200 }, (_, i) => [7, 40, 1][i % 3]!);
+    const results = await Promise.all(
+      costs.map((cost) => cache.rateLimit("costs", { limit: 100, window: "1h", cost })),
+    );
+    expect(costs.reduce((sum, cost, i) => sum + (results[i]!.allowed ? cost : 0), 0)).toBe(100);
+  });
+
+  test("with a tolerance, one process allows the costs that fit, and can read and reset its unreported calls", async () => {
+    const cache = await cluster.open({ role: "client", partitions: 4 });
+    const plan = { name: "tokens", limit: 1_000, window: "1h", tolerance: 0.2 } as const;
+    await cache.rateLimit("a", { ...plan, cost: 5 });
+    expect(await cache.peekRateLimit("a", plan)).toMatchObject({ allowed: true, remaining: 995 });
+    await cache.resetRateLimit("a", plan);
+    let spent = 0;
+    for (let i = 0; i < 300; i++) {
+      const cost = [3, 90, 1][i % 3]!;
+      const fits = spent + cost <= plan.limit;
+      expect((await cache.rateLimit("a", { ...plan, cost })).allowed).toBe(fits);
+      if (fits) spent += cost;
+    }
+    expect(await cache.peekRateLimit("a", plan)).toMatchObject({ allowed: false, remaining: 0 });
+  });
+});
+
+test("calls, reads and resets of a limit agree with a model", async () => {
+  const cache = await createTestCache();
+  const step = fc.record({
+    does: fc.constantFrom("call", "call", "call", "peek", "reset", "wait"),
+    cost: fc.nat(7),
+  });
+  let runs = 0;
+  await fc.assert(
+    fc.property(
+      fc.array(step, { maxLength: 30 }),
+      fc.constantFrom("named", undefined),
+      async (steps, name) => {
+        const key = `${++runs}`;
+        let [count, leftSeconds] = [0, 0];
+        for (const { does, cost } of steps) {
+          const options = { name, limit: 6, window: 10, cost };
+          const allowed = count + cost <= 6;
+          if (does === "reset") await cache.resetRateLimit(key, options);
+          if (does === "wait") cache.advance(cost);
+          leftSeconds = does === "reset" ? 0 : Math.max(leftSeconds - (does === "wait" ? cost : 0), 0);
+          if (leftSeconds === 0) count = 0;
+          if (does === "call" && allowed) [count, leftSeconds] = [count + cost, leftSeconds || 10];
+          if (does !== "call" && does !== "peek") continue;
+          const result = await (does === "call"
+            ? cache.rateLimit(key, options)
+            : cache.peekRateLimit(key, options));
+          const { resetAt } = await cache.peekRateLimit("never called", options);
+          expect(result).toEqual({
+            allowed,
+            remaining: 6 - count,
+            resetAt: resetAt - (10 - (leftSeconds || 10)) * 1_000,
+          });
+        }
+      },
+    ),
+  );
+});
+
+test.each([-1, 0.5, "2", Number.NaN, null])("the cost %o is refused", async (cost) => {
+  const cache = await createTestCache();
+  await expect(cache.rateLimit("a", { limit: 5, window: 1, cost: cost as never })).rejects.toThrow(
+    "cost must be a whole number",
+  );
+});
