@@ -51,6 +51,8 @@ const waitMsMax = 2_000;
 /** The delay before the next attempt if waiting at the owner fails. */
 const pauseMs = 100;
 const releaseDelayMs = backoff({ firstMs: pauseMs, maxMs: waitMsMax });
+/** Bounds the work that a long outage leaves behind. Further locks end by their TTL. */
+const repeatedReleasesMax = 10_000;
 /** An expiry time in 1970, which removes the entry. */
 const longAgo = 1;
 
@@ -120,14 +122,14 @@ async function releaseEventually({ scope, key, holder, ttlMs }: Claim): Promise<
   const { runtime } = host;
   const request = operation(Code.compareAndSet, [key], { expiry: longAgo, value: holder, expected: holder });
   const untilMs = runtime.monotonicMs() + host.handle.requestDeadlineMs + ttlMs;
-  for (let retries = 0; runtime.monotonicMs() < untilMs; retries++) {
-    try {
-      return await send(host, request, () => {});
-    } catch {
-      if (host.isClosing) return;
-      await sleep(runtime, releaseDelayMs(retries));
-    }
+  const isAnswered = (): Promise<boolean> => send(host, request, () => true).catch(() => false);
+  if ((await isAnswered()) || host.repeatedReleases >= repeatedReleasesMax) return;
+  host.repeatedReleases++;
+  for (let retries = 0; !host.isClosing && runtime.monotonicMs() < untilMs; retries++) {
+    await sleep(runtime, releaseDelayMs(retries));
+    if (await isAnswered()) break;
   }
+  host.repeatedReleases--;
 }
 
 /** Throws KEY_INVALID if a value has the key, because the lock would seem to be held forever. */

@@ -115,6 +115,12 @@ test("the signal aborts if the lock is removed, and the next holder keeps it", a
   expect(await isFree()).toBe(false);
 });
 
+test("withLock rejects if its lock was removed since the last renewal", async () => {
+  await expect(cache.withLock("job", () => owner.clear({ all: true }))).rejects.toMatchObject({
+    code: "LOCK_LOST",
+  });
+});
+
 test("withLock rejects if its work has blocked the event loop beyond the lock's expiry", async () => {
   const blocking = cache.withLock("job", () => {
     owner.advance(31);

@@ -82,9 +82,10 @@ class LockRenewer {
     this.#deadline?.cancel();
     // Work that blocks the event loop keeps the timers from firing.
     const wasInTime = this.#msUntil(abortAfterShare) > 0;
-    const wasHeld = await this.#lease.release().catch(() => false);
+    const wasHeld = await this.#lease.release().catch(() => undefined);
     // A slow release may find the lock expired although the work has ended in time.
-    if (!wasHeld && !wasInTime) this.#lose("has expired");
+    const wasRemoved = wasHeld === false && this.#msUntil(abortAfterShare) > 0;
+    if (wasRemoved || (wasHeld !== true && !wasInTime)) this.#lose("has expired or was removed");
   }
 
   #msUntil(share: number): number {

@@ -35,6 +35,8 @@ export class Host {
   readonly closed: Promise<void>;
   /** The key prefixes of the session stores. */
   readonly sessionPrefixes: string[] = [];
+  /** The locks whose release is being repeated. */
+  repeatedReleases = 0;
   /** The open query caches, which are included in reports and closed with the node. */
   readonly queryCaches = new Set<{
     readonly id: string;

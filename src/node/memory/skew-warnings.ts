@@ -3,7 +3,7 @@ import type { PartitionStore } from "../../storage/partition-store.ts";
 
 /** Evenly spread keys reach this multiple of the average only by chance, and only in partitions below {@link entriesMin}. */
 const skewFrom = 10;
-const entriesMin = 500;
+const entriesMin = 200;
 
 /** Compares the node's largest owned partition with its other partitions and its replicas. */
 export function skewWarnings(

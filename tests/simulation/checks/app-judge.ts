@@ -24,6 +24,8 @@ export class Row {
   readonly changing = new Set<PendingChange>();
   /** The running factories, each with the state in which it was requested. */
   readonly factories = new Set<RunningFactory>();
+  /** One of its factories has failed. Each process that waited for it may then run its own. */
+  hasFailed = false;
   /** The highest version returned to any caller. */
   version = "";
   /** The last observation. The same value must keep its version unless the entry changed in between. */
@@ -47,7 +49,7 @@ interface PendingChange {
 interface RunningFactory {
   /** The state when the load was requested. See {@link Judge.stateOf}. */
   readonly since: string;
-  isAlive(): boolean;
+  readonly process: { readonly isCrashed: boolean };
 }
 
 /** A snapshot of the guarantees that hold when a read starts. */
@@ -193,18 +195,19 @@ export class Judge {
    * Records the start of a factory and checks that no other runs for the row. Call the returned function when
    * it ends.
    */
-  beginFactory({ row, state }: ReadStart, isAlive: () => boolean): () => void {
+  beginFactory({ row, state }: ReadStart, process: RunningFactory["process"]): () => void {
     const { name, factories } = row;
     const now = this.stateOf(row);
     // A change in progress cancels loads at an unknown moment, and so may one that began after this caller's
     // request.
     const isSteady = state === now && !this.#isChanging(row);
     for (const other of factories) {
-      if (isSteady && other.since === now && other.isAlive()) {
+      const mayTakeOver = row.hasFailed && other.process !== process;
+      if (isSteady && other.since === now && !other.process.isCrashed && !mayTakeOver) {
         this.violation("single-flight", `two loads of ${name} run concurrently`);
       }
     }
-    const own: RunningFactory = { since: state, isAlive };
+    const own: RunningFactory = { since: state, process };
     factories.add(own);
     return () => factories.delete(own);
   }

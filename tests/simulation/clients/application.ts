@@ -143,7 +143,7 @@ export class Application {
     const { judge, random } = this.#options;
     const { row } = asked;
     const { process } = this.#node;
-    const ended = judge.beginFactory(asked, () => !process.isCrashed);
+    const ended = judge.beginFactory(asked, process);
     const value = judge.valueOf(row);
     try {
       const [minMs, maxMs] = random.chance(slowChance) ? slowQueryMs : queryMs;
@@ -151,7 +151,10 @@ export class Application {
     } finally {
       ended();
     }
-    if (mayThrow && mayFail(row) && random.chance(failChance)) throw new Error("no database");
+    if (mayThrow && mayFail(row) && random.chance(failChance)) {
+      row.hasFailed = true;
+      throw new Error("no database");
+    }
     return random.chance(0.1) ? value.padEnd(longValueBytes, "~") : value;
   }
 
