@@ -1,7 +1,7 @@
 /** The low-level lookups and writes of a store. They take hashes and spans, so they allocate no views or objects. */
 import type { Compactor } from "./compactor.ts";
 import { initialFrequencyOf } from "./counter-evictor.ts";
-import { databaseOf } from "./databases.ts";
+import { databaseOf, isBackedKey } from "./databases.ts";
 import type { Entries } from "./entries.ts";
 import type { Evictor } from "./evictor.ts";
 import { Flag, hasIdleAt, isLarge, opaqueFlags, staleMsAt, tagsAt, timeBytes } from "./extension.ts";
@@ -335,8 +335,8 @@ export class Access {
       recordBytesOf(marks, key.length, value.length) === recordBytesAt(bytes, at)
     ) {
       if (expiresAtMs < expiresAtMsAt(bytes, at)) segments.due(segments.segmentOf(ref), expiresAtMs);
-      // The exempt size of a large collection depends on its head's value.
-      const isRecounted = flags !== 0 && (flags !== flagsAt(bytes, at) || isLarge(flags));
+      // The exempt size of a large collection depends on its head's value, and the write clock must see each unsaved entry's time.
+      const isRecounted = flags !== 0 && (flags !== flagsAt(bytes, at) || isLarge(flags) || isBackedKey(key));
       if (isRecounted) exemptions.subtract(ref, flags);
       if (flags !== 0) tags.count(ref, hash, -1);
       writeHeader(bytes, at, marks | frequency, key.length, value.length, version, expiresAtMs, flags);
