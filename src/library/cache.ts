@@ -13,6 +13,7 @@ import type { StatusReport } from "../reports/report.ts";
 import { BackedCache, backedCacheMethod } from "./backed/backed-cache.ts";
 import type { BackedCacheOptions } from "./backed/options.ts";
 import { increment } from "./counters.ts";
+import { ExactCodec } from "./encoding/exact-codec.ts";
 import { requireKey } from "./encoding/keys.ts";
 import type { Results } from "./encoding/results.ts";
 import {
@@ -292,7 +293,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Returns a function that caches the results of `fn` as `getOrSet` does, under keys that it derives from the arguments.
-   * `fn` is called without `this`, and `rethrow` defaults to true. Throws OPTION_INVALID. A call rejects with KEY_INVALID if an argument
+   * `fn` is called without `this`, and `rethrow` defaults to true. A result with a class instance that the serializer would alter isn't cached. Throws OPTION_INVALID. A call rejects with KEY_INVALID if an argument
    * isn't data, such as a function.
    *
    * @example
@@ -304,7 +305,12 @@ export class Cache<V = unknown> implements AsyncDisposable {
     fn: F,
     options: MemoizeOptions<Parameters<F>>,
   ): Memoized<Parameters<F>, Awaited<ReturnType<F>>> {
-    return memoize(this as Cache, fn as (...args: Parameters<F>) => Awaited<ReturnType<F>>, options);
+    const namespaceOf = (name: string, given: NamespaceOptions<unknown>): Cache => {
+      const scope = namespaceScopeOf(this.#scope, name, given);
+      // An entity without its class could expose the fields that the class hides.
+      return new Cache(this.#scope.host, { ...scope, codec: new ExactCodec(scope.codec.options) });
+    };
+    return memoize(namespaceOf, fn as (...args: Parameters<F>) => Awaited<ReturnType<F>>, options);
   }
 
   /**

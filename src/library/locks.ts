@@ -70,6 +70,8 @@ export async function lock(
   const startMs = runtime.monotonicMs();
   let lease: Lease | undefined;
   try {
+    const yieldMs = Math.min(scope.host.locks.pauseMsOf(key.toString()), waitMs);
+    if (yieldMs > 0) await sleep(runtime, yieldMs);
     lease = await acquire(scope, key, ttlMs, startMs + waitMs, options);
     return lease;
   } finally {
@@ -123,13 +125,13 @@ async function releaseEventually({ scope, key, holder, ttlMs }: Claim): Promise<
   const request = operation(Code.compareAndSet, [key], { expiry: longAgo, value: holder, expected: holder });
   const untilMs = runtime.monotonicMs() + host.handle.requestDeadlineMs + ttlMs;
   const isAnswered = (): Promise<boolean> => send(host, request, () => true).catch(() => false);
-  if ((await isAnswered()) || host.repeatedReleases >= repeatedReleasesMax) return;
-  host.repeatedReleases++;
+  if ((await isAnswered()) || host.locks.repeatedReleases >= repeatedReleasesMax) return;
+  host.locks.repeatedReleases++;
   for (let retries = 0; !host.isClosing && runtime.monotonicMs() < untilMs; retries++) {
     await sleep(runtime, releaseDelayMs(retries));
     if (await isAnswered()) break;
   }
-  host.repeatedReleases--;
+  host.locks.repeatedReleases--;
 }
 
 /** Throws KEY_INVALID if a value has the key, because the lock would seem to be held forever. */
@@ -169,6 +171,7 @@ export class Lease implements AsyncDisposable {
   /** @internal When the last successful acquisition or renewal was sent, on the monotonic clock. */
   confirmedAtMs: number;
   readonly #claim: Claim;
+  readonly #takenAtMs: number;
   #version: Version;
   /** The longest TTL that the lock may have. */
   #ttlMsMax: number;
@@ -176,6 +179,7 @@ export class Lease implements AsyncDisposable {
   /** @internal Use `cache.lock()`. */
   constructor(claim: Claim, version: Version, sentAtMs: number) {
     this.#claim = claim;
+    this.#takenAtMs = sentAtMs;
     this.#version = version;
     this.#ttlMsMax = claim.ttlMs;
     this.confirmedAtMs = sentAtMs;
@@ -212,9 +216,16 @@ export class Lease implements AsyncDisposable {
         scope.executeUnchecked(removalOf(key, this.#version), wasRemoved),
       );
     } catch (error) {
-      void releaseEventually({ ...this.#claim, ttlMs: this.#ttlMsMax });
+      this.abandon();
       throw error;
+    } finally {
+      scope.host.locks.released(key.toString(), this.#takenAtMs);
     }
+  }
+
+  /** @internal Sends a release at once, and repeats it in the background if it fails. */
+  abandon(): void {
+    void releaseEventually({ ...this.#claim, ttlMs: this.#ttlMsMax });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -19,6 +19,10 @@ async function counter() {
 
 test.each<[unknown[], unknown[]]>([
   [[{ a: 1, b: { c: 2, d: 3 } }], [{ b: { d: 3, c: 2 }, a: 1 }]],
+  [
+    [{ dir: "asc", page: 1, order: { id: 1, total: 2 } }],
+    [{ order: { total: 2, id: 1 }, page: 1, dir: "asc" }],
+  ],
   [[new Filter()], [{ status: "open" }]],
   [[1, undefined], [1]],
   [[new Set([1, 2])], [new Set([2, 1])]],
@@ -63,6 +67,29 @@ test("arguments of different types, and long ones that differ at the end, have t
   const all = [...values.map((value) => [value]), ["a,b"], ["a", "b"], [undefined, 1]];
   const count = await counter();
   for (const [i, args] of all.entries()) expect(await count(...args)).toBe(i + 1);
+});
+
+test.each([
+  [{ order: { name: "ASC", age: "desc" } }, { order: { age: "desc", name: "ASC" } }],
+  [
+    { user: { name: "ASC" }, age: { direction: "DESC", nulls: "LAST" } },
+    { age: { direction: "DESC", nulls: "LAST" }, user: { name: "ASC" } },
+  ],
+  [{ sort: { name: 1, age: -1 } }, { sort: { age: -1, name: 1 } }],
+])("the sort orders %j and %j have their own results", async (one, other) => {
+  const count = await counter();
+  expect([await count(one), await count(other)]).toEqual([1, 2]);
+});
+
+test("a result whose class the serializer would drop is returned as it is, and not cached", async () => {
+  const cache = await createTestCache();
+  const onError = vi.fn();
+  const find = cache.memoize(() => [new Filter()], { name: "find", onError });
+  for (const rows of await Promise.all([find(), find()])) expect(rows[0]).toBeInstanceOf(Filter);
+  expect([await Array.fromAsync(cache.keys()), onError.mock.calls[0]![0].message]).toEqual([
+    [],
+    expect.stringContaining("instance of Filter"),
+  ]);
 });
 
 test("two JSON values have the same key only if they are equal", () => {

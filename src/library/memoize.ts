@@ -28,7 +28,6 @@ export interface Memoized<Args extends unknown[], T> {
 
 /** The methods of `Cache` that `memoize` uses. */
 interface Namespace {
-  namespace(name: string, options: NamespaceOptions<unknown>): Namespace;
   getOrSet(key: string, factory: Factory<unknown>, options: LoadOptions): Promise<unknown>;
   delete(key: string): Promise<boolean>;
   clear(): Promise<void>;
@@ -38,7 +37,7 @@ const optionNames = [...defaultNames, "name", "key", "timeout", "version"];
 
 /** See `Cache.memoize`. */
 export function memoize<Args extends unknown[], T>(
-  cache: Namespace,
+  namespaceOf: (name: string, options: NamespaceOptions<unknown>) => Namespace,
   fn: (...args: Args) => T | PromiseLike<T>,
   options: MemoizeOptions<Args>,
 ): Memoized<Args, T> {
@@ -52,7 +51,7 @@ export function memoize<Args extends unknown[], T>(
       `memoize needs a name without braces, such as "findUser", not ${described(name)}`,
     );
   if (key !== undefined) requireFunction(key, "key");
-  const results = cache.namespace(name, {
+  const results = namespaceOf(name, {
     defaults: {
       rethrow: true,
       ...defaults,

@@ -94,3 +94,13 @@ test.each([-1, 0.5, "2", Number.NaN, null])("the cost %o is refused", async (cos
     "cost must be a whole number",
   );
 });
+
+test("an unlimited plan allows every call, and counts them for a later limit", async () => {
+  const cache = await createTestCache();
+  const plan = { name: "plan", window: 60, cost: 40 };
+  expect(await cache.rateLimit("a", { ...plan, limit: Infinity })).toMatchObject({
+    allowed: true,
+    remaining: Infinity,
+  });
+  expect(await cache.peekRateLimit("a", { ...plan, limit: 100 })).toMatchObject({ remaining: 60 });
+});

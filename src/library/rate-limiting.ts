@@ -17,7 +17,7 @@ import type { Scope } from "./requests/scope.ts";
 export interface RateLimitOptions extends CallOptions {
   /** Identifies the limit, such as `"login"`. Without it, calls share a counter if their `limit` and `window` are equal. */
   readonly name?: string | undefined;
-  /** The number of calls allowed per window. */
+  /** The number of calls allowed per window. With `Infinity`, calls are only counted. */
   readonly limit: number;
   /** Length of the window, which starts at its first allowed call. */
   readonly window: Duration;
@@ -115,7 +115,7 @@ function limitOf(
 ): Limit | Promise<Limit> {
   requireOptions(options, rateLimitNames, method, '{ limit: 100, window: "1m" }');
   const { name, limit, window, cost = 1, tolerance = 0 } = options;
-  requireCount(limit, "limit");
+  if (limit !== Infinity) requireCount(limit, "limit");
   requireCount(cost, "cost");
   const windowMs = requireDuration(window, "window", { minMs: 1 });
   requireTolerance(tolerance);

@@ -298,6 +298,7 @@ export class SharedNode {
   #exit(handle: ThreadNode, step: ExitStep, timeoutMs: number): void {
     const untilMs = systemRuntime.monotonicMs() + timeoutMs;
     this.#host.stopDeferring();
+    this.#host.locks.abandonAll();
     // Most of the time is for the handover, which protects acknowledged writes.
     this.#host.unsent.sendAll(timeoutMs / 4);
     handle.exit(step, untilMs - systemRuntime.monotonicMs());

@@ -1,4 +1,5 @@
 /** The lock's owner is real. The tests decide when time passes, and whether requests reach it. */
+import { setTimeout } from "node:timers/promises";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { RingcacheError } from "../base/errors.ts";
@@ -95,6 +96,19 @@ test.each(["request lost", "reply lost"] as const)(
     expect([signal.reason.code, await isFree()]).toEqual(["LOCK_LOST", true]);
   },
 );
+
+test("closing the cache aborts the work, and releases the lock once it has stopped", async () => {
+  const started = Promise.withResolvers<void>();
+  const result = cache.withLock("job", ({ signal }) => {
+    started.resolve();
+    return setTimeout(3_600_000, undefined, { signal });
+  });
+  await started.promise;
+  const leave = vi.spyOn(Holder.prototype, "leave").mockResolvedValue();
+  await Promise.all([cache.close(), expect(result).rejects.toMatchObject({ code: "LOCK_LOST" })]);
+  leave.mockRestore();
+  expect(await isFree()).toBe(true);
+});
 
 test("a short outage doesn't abort the work", async () => {
   const { finish } = await startWork();

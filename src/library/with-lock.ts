@@ -4,6 +4,7 @@ import { RingcacheError } from "../base/errors.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
 import { type Duration, requireDuration } from "../config/durations.ts";
 import { described, requireFunction, requireOptions } from "../config/options.ts";
+import type { GuardedWork } from "./lifecycle/process-locks.ts";
 import { type Lease, type LockOptions, lock, lockOptionNames } from "./locks.ts";
 import type { Scope } from "./requests/scope.ts";
 
@@ -15,7 +16,7 @@ export interface WithLockOptions extends Omit<LockOptions, "ttl"> {
 export interface LockContext {
   /** The fencing token: see {@link Lease.token}. */
   readonly token: string;
-  /** Aborted with LOCK_LOST before the lock can expire, if it couldn't be renewed. The call's own `signal` aborts it too. */
+  /** Aborted with LOCK_LOST before the lock can expire, if it couldn't be renewed, and when the cache closes. The call's own `signal` aborts it too. */
   readonly signal: AbortSignal;
 }
 
@@ -39,19 +40,27 @@ export async function withLock<T>(
     throw new RingcacheError("LOCK_HELD", `the lock ${described(name)} is held by another caller`);
   const renewer = new LockRenewer(lease, name, requireDuration(ttl, "ttl"), scope.host.runtime);
   const signal = outer === undefined ? renewer.signal : AbortSignal.any([renewer.signal, outer]);
+  const { guarded } = scope.host.locks;
   let result: T;
+  guarded.add(renewer);
   try {
     renewer.signal.throwIfAborted();
     result = await work({ token: lease.token, signal });
+  } catch (error) {
+    // Node's own functions wrap the reason of an abort.
+    throw renewer.signal.aborted && Object(error).cause === renewer.signal.reason
+      ? renewer.signal.reason
+      : error;
   } finally {
     await renewer.release();
+    guarded.delete(renewer);
   }
   renewer.signal.throwIfAborted();
   return result;
 }
 
 /** Renews a lock until it is released, and tells when it may have been lost. */
-class LockRenewer {
+class LockRenewer implements GuardedWork {
   readonly #lease: Lease;
   readonly #name: string;
   readonly #ttlMs: number;
@@ -59,6 +68,7 @@ class LockRenewer {
   readonly #abort = new AbortController();
   /** The signal's listeners run in the caller's async context, which a timer doesn't have. */
   readonly #context = new AsyncResource("ringcache.withLock");
+  readonly #ended = Promise.withResolvers<void>();
   #renewal: Timer | undefined;
   #deadline: Timer | undefined;
   #isReleased = false;
@@ -86,6 +96,16 @@ class LockRenewer {
     // A slow release may find the lock expired although the work has ended in time.
     const wasRemoved = wasHeld === false && this.#msUntil(abortAfterShare) > 0;
     if (wasRemoved || (wasHeld !== true && !wasInTime)) this.#lose("has expired or was removed");
+    this.#ended.resolve();
+  }
+
+  stop(): Promise<void> {
+    this.#lose("can't be renewed, because its cache is closing");
+    return this.#ended.promise;
+  }
+
+  abandon(): void {
+    this.#lease.abandon();
   }
 
   #msUntil(share: number): number {

@@ -5,11 +5,11 @@ import { described } from "../../config/options.ts";
 import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { backedPrefixOf, prefixBytes } from "../../storage/databases.ts";
 import { Codec } from "../encoding/codec.ts";
+import { ExactCodec } from "../encoding/exact-codec.ts";
 import { requireKey } from "../encoding/keys.ts";
 import type { NearValues } from "../near/near-cache.ts";
 import { type CallOptions, timeoutMsOf, unlessAborted } from "../options/calls.ts";
 import { Scope } from "../requests/scope.ts";
-import { ExactCodec } from "./exact-codec.ts";
 import type { BackedKey, BackedRules } from "./options.ts";
 
 export class BackedScope<V> extends Scope<V> {

@@ -12,7 +12,7 @@ export function digestOf(value: unknown): string {
 }
 
 /** A canonical text, from which the value could be parsed again. Distinct values therefore never share one. */
-function textOf(value: unknown, depth: number): string {
+function textOf(value: unknown, depth: number, fieldName = ""): string {
   if (typeof value === "string") return JSON.stringify(value);
   if (typeof value === "bigint") return `${value}n`;
   if (typeof value === "function" || typeof value === "symbol") throw refusal(`a ${typeof value}`);
@@ -31,10 +31,19 @@ function textOf(value: unknown, depth: number): string {
   if (typeof toJSON === "function") return inner(toJSON.call(value));
   requireVisibleState(value);
   const fields = Object.entries(value).filter(([, field]) => field !== undefined);
-  return `{${fields
-    .map(([name, field]) => `${JSON.stringify(name)}:${inner(field)}`)
-    .sort()
-    .join()}}`;
+  const texts = fields.map(([name, field]) => `${JSON.stringify(name)}:${textOf(field, depth + 1, name)}`);
+  return `{${(isSortOrder(value, fieldName) ? texts : texts.sort()).join()}}`;
+}
+
+/** Whether the object lists sort columns, whose order matters: `{ name: "ASC" }` in SQL's ORMs, or `sort: { name: 1 }` in MongoDB. */
+function isSortOrder(value: unknown, fieldName = ""): boolean {
+  if (typeof value === "string") return /^(asc(ending)?|desc(ending)?|first|last)\b/i.test(value);
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
+  const parts = Object.values(value).filter((part) => part !== undefined);
+  const isMongo = /^\$?sort$/.test(fieldName);
+  return (
+    parts.length > 0 && parts.every((part) => isSortOrder(part) || (isMongo && (part === 1 || part === -1)))
+  );
 }
 
 /** An object with methods or accessors may have private state, so two that differ could look equal. */

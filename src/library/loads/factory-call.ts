@@ -11,6 +11,8 @@ import type { Encoded } from "../encoding/codec.ts";
 import { type EntryOptions, putFrom, tagBytes } from "../options/entry-options.ts";
 
 const longAgoMs = 1;
+/** The errors of factories that have discarded their stale value. A value that was built from that one is outdated too. */
+const uncoveredErrors = new WeakSet<object>();
 
 export type Factory<V> = (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>;
 
@@ -101,6 +103,12 @@ export class FactoryCall<V> implements FactoryContext<V> {
   readonly discardStale = (): void => {
     this.discardsStale = true;
   };
+
+  /** Makes a discard extend to the enclosing factories that fail with the same error, wrapped or rethrown. */
+  failedWith(error: RingcacheError): void {
+    this.discardsStale ||= uncoveredErrors.has(Object(error.cause));
+    if (this.discardsStale) uncoveredErrors.add(error).add(Object(error.cause));
+  }
 
   /** The options with which the value is stored. Throws OPTION_INVALID for too many tags, and TTL_INVALID. */
   putFor(entry: EntryOptions, negativeTtlMs: number, value: V | undefined, runtime: Runtime): Put {

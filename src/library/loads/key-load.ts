@@ -44,8 +44,8 @@ export interface LoadStart {
   onTakeover?(): void;
 }
 
-/** What follows a reply: the call's result, another request, a takeover, or a run of the factory for this caller alone. */
-type Step<V> = { readonly value: V | undefined } | "again" | "takeOver" | "unshared";
+/** What follows a reply: the call's result, another request, the stale value, a takeover, or a run of the factory for this caller alone. */
+type Step<V> = { readonly value: V | undefined } | "again" | "stale" | "takeOver" | "unshared";
 
 /** The end of a wait: the load's result, the soft timeout, or the caller's limit. */
 type WaitEnd<V> = LoadResult<V> | { readonly kind: "softTimeout" } | { readonly kind: "overdue" };
@@ -118,19 +118,25 @@ export class KeyLoad<V> {
     if (this.#start.bypassedBy !== undefined) return await this.#fallBack(this.#start.bypassedBy);
     while (this.#runtime.monotonicMs() < this.#untilMs) {
       const answer = this.#ask();
-      let loaded: Loaded;
+      let loaded: Loaded | undefined;
       try {
-        loaded = await this.#withTimeout(answer, () => this.#throwTimeout("the cache did not answer"));
+        loaded = await this.#withTimeout(answer, () => this.#replyAtTimeout());
       } catch (error) {
         this.#loads.decline(this.#task.key, answer);
         if (!isUnavailable(error)) throw error;
         return await this.#fallBack(error);
       }
+      if (loaded === undefined) {
+        this.#loads.decline(this.#task.key, answer);
+        this.#beginTakeover();
+        continue;
+      }
       const handled = this.#handleReply(loaded);
       const step = await (this.#takesOverAtTimeout(loaded)
         ? handled
-        : this.#withTimeout(handled, () => this.#own.result ?? this.#throwTimeout()));
+        : this.#withTimeout(handled, () => this.#resultAtTimeout(loaded)));
       if (typeof step === "object") return step.value;
+      if (step === "stale") return await this.#useCached(loaded.found!);
       if (step === "unshared")
         return await this.#withTimeout(this.#own.runUnshared(), () => this.#throwTimeout());
       if (step === "takeOver" && !this.#hasTakenOver) this.#beginTakeover();
@@ -198,10 +204,18 @@ export class KeyLoad<V> {
 
   /** Whether the call's timeout ends its wait for this load, instead of failing the call. */
   #takesOverAtTimeout(loaded: Loaded): boolean {
-    const { key, rules } = this.#task;
-    if (loaded.status !== Status.others || this.#hasTakenOver || rules.whenUnavailable === "throw")
-      return false;
-    return this.#loads.ownLifeMsOf(key, loaded) === undefined;
+    if (loaded.status !== Status.others || !this.#mayTakeOverAtTimeout) return false;
+    return this.#loads.ownLifeMsOf(this.#task.key, loaded) === undefined;
+  }
+
+  get #mayTakeOverAtTimeout(): boolean {
+    return !this.#hasTakenOver && this.#task.rules.whenUnavailable !== "throw";
+  }
+
+  /** A waiter repeats its request now and then. If its timeout passes just then, the other load was slow, not the cache. */
+  #replyAtTimeout(): undefined {
+    if (this.#firstAwaited === undefined || !this.#mayTakeOverAtTimeout)
+      this.#throwTimeout("the cache did not answer");
   }
 
   get #timeoutAtMs(): number {
@@ -220,6 +234,12 @@ export class KeyLoad<V> {
 
   #throwTimeout(what = "the value was not loaded"): never {
     throw new RingcacheError("DEADLINE_EXCEEDED", `${what} within ${this.#task.rules.timeoutMs} ms`);
+  }
+
+  /** The factory's result may only be waiting to be stored. Otherwise a stale value covers the timeout. */
+  #resultAtTimeout(loaded: Loaded): Step<V> {
+    const hasStale = this.#usableIn(loaded) !== undefined && !this.#own.hasDiscardedStale;
+    return this.#own.result ?? (hasStale ? "stale" : this.#throwTimeout());
   }
 
   /** The reply's entry, if this call may return it. A forced refresh never answers with the previous value. */

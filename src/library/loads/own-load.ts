@@ -40,6 +40,7 @@ export class OwnLoad<V> {
   result: { readonly value: V | undefined } | undefined;
   /** The key can no longer hold a value from before this load, or the factory called `skip` to leave it unchanged. */
   isOldValueHandled = false;
+  #call: FactoryCall<V> | undefined;
   /** The owner has confirmed that the load overlaps no removal. */
   #isConfirmed = false;
   readonly #task: LoadTask<V>;
@@ -50,6 +51,10 @@ export class OwnLoad<V> {
     this.#task = task;
     this.#runtime = task.scope.host.runtime;
     this.#loads = loadStateOf(task.scope.host).loads;
+  }
+
+  get hasDiscardedStale(): boolean {
+    return this.#call?.discardsStale === true;
   }
 
   /** Runs the factory on behalf of all callers. `previous` is the key's entry, of any version. Never rejects. */
@@ -103,11 +108,13 @@ export class OwnLoad<V> {
     const { name: key, scope, rules } = this.#task;
     if (rules.onError !== undefined)
       void callErrorHandler(rules.onError, error, { key, namespace: scope.namespace, reason });
+    else if (reason === "factory") loadStateOf(scope.host).unstored.addCoveredFailure(scope.counts, error);
   }
 
   async #loadAndStore(token: Token, previous: Found | undefined): Promise<LoadResult<V>> {
     const { key, scope } = this.#task;
     const call = await this.#newCall(previous);
+    this.#call = call;
     const limit = (): SharingLimit =>
       this.#isConfirmed || call.basis === Basis.source ? {} : { onlyBefore: token };
     let value: V | undefined;
@@ -229,6 +236,7 @@ export class OwnLoad<V> {
       return value === undefined || call.isSkipped ? value : this.#asCached(call, value);
     } catch (error) {
       scope.counts.failedLoads++;
+      call.failedWith(error as RingcacheError);
       throw error;
     } finally {
       scope.counts.loadDurations.add(this.#runtime.monotonicMs() - startedAtMs);

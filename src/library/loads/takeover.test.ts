@@ -58,6 +58,23 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     expect(await caches[0]!.get("hung")).toBe("healthy");
   });
 
+  test("waiters share one run if their timeout passes while they repeat their request", async () => {
+    const keys = Array.from({ length: 40 }, (_, i) => `repeated ${i}`);
+    const hung = await Promise.all(keys.map((key) => startLoad(key, { hardTimeout: "1h" })));
+    const factory = vi.fn(() => "healthy");
+    // A request waits at the owner for 2 s.
+    await Promise.all(
+      keys.flatMap((key, i) =>
+        tenTimes(() => caches[1]!.getOrSet(key, factory, { timeout: `${2_000 + 5 * i}ms` })),
+      ),
+    );
+    expect([factory.mock.calls.length, (await caches[2]!.getMany(keys)).size]).toEqual([
+      keys.length,
+      keys.length,
+    ]);
+    for (const { end } of hung) end.resolve("outdated");
+  });
+
   test("waiters run their own factory when the other's load times out", async () => {
     const hung = await startLoad("timed out", { hardTimeout: "1s" });
     const calls = caches
@@ -137,6 +154,36 @@ describe.each(entryPoints)("$name", (entryPoint) => {
       for (const result of [await first.result, ...(await Promise.all(calls)), await later()])
         expect(result).toEqual(discards ? expect.any(NotFound) : { value: "stale" });
       expect(onError).toHaveBeenCalledTimes(discards ? 0 : 1);
+    },
+  );
+
+  test("a stale value covers a call's timeout", async () => {
+    await caches[0]!.set("slow", "stale", { stale: "1h" });
+    await caches[0]!.expire("slow");
+    const { end, result } = await startLoad("slow", { timeout: "2s" });
+    expect(await result).toEqual({ value: "stale" });
+    end.resolve("fresh");
+  });
+
+  test.each([true, false])(
+    "a discarded value also ends the stale values that were built from it, with rethrow: %s",
+    async (rethrow) => {
+      const cache = caches[0]!.namespace(`nested ${rethrow}`, { defaults: { stale: "1h", rethrow } });
+      await cache.setMany(
+        [
+          ["row", "stale"],
+          ["page", "stale"],
+        ],
+        { tags: ["row"] },
+      );
+      await cache.invalidateTag("row", { mode: "expire" });
+      const row = () =>
+        cache.getOrSet("row", ({ discardStale }) => {
+          discardStale();
+          throw new NotFound();
+        });
+      await expect(cache.getOrSet("page", row)).rejects.toBeInstanceOf(rethrow ? NotFound : Error);
+      expect(await cache.entry("page")).toBeUndefined();
     },
   );
 

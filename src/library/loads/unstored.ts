@@ -1,4 +1,4 @@
-/** Reports loaded values that can't be stored or read back, whose only other symptom is a factory run per call. */
+/** Reports loaded values that can't be stored or read back, whose only other symptom is a factory run per call, and refreshes that fail unseen. */
 
 import { isError, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -19,6 +19,10 @@ const remedies: Readonly<Record<string, string>> = {
   VALUE_UNDECODABLE: "All processes need the same serializer, which must decode what it encodes.",
   MEMORY_FULL: "Raise maxMemory, or shorten the TTLs.",
 };
+
+function placeOf(namespace: string): string {
+  return namespace === "" ? "" : ` of namespace ${JSON.stringify(namespace)}`;
+}
 
 export class UnstoredReporter {
   readonly #runtime: Runtime;
@@ -68,12 +72,19 @@ export class UnstoredReporter {
     if (times === undecodableTimes) this.#warn("VALUE_UNDECODABLE", counts, why);
   }
 
+  /** Records a factory's failure that a stale value has hidden from its caller. Warns once. */
+  addCoveredFailure({ namespace }: NamespaceCounts, why: unknown): void {
+    if (this.#warnedCodes.has("FACTORY_FAILED")) return;
+    this.#warnedCodes.add("FACTORY_FAILED");
+    const message = `a factory${placeOf(namespace)} has failed, so its previous value is served: ${redactedMessageOf(why)}. Pass onError to see every such failure.`;
+    warnUnlessLogged(this.#log, message, "RINGCACHE_REFRESH");
+  }
+
   #warn(code: string, { namespace }: NamespaceCounts, why: unknown): void {
     if (this.#warnedCodes.has(code)) return;
     this.#warnedCodes.add(code);
-    const where = namespace === "" ? "" : ` of namespace ${JSON.stringify(namespace)}`;
     const remedy = remedies[code] ?? "Pass onError to find the keys.";
-    const message = `a loaded value${where} can't be cached, so its factory runs for every call: ${redactedMessageOf(why)}. ${remedy}`;
+    const message = `a loaded value${placeOf(namespace)} can't be cached, so its factory runs for every call: ${redactedMessageOf(why)}. ${remedy}`;
     warnUnlessLogged(this.#log, message, "RINGCACHE_VALUE");
   }
 }

@@ -33,6 +33,8 @@ export interface DefaultOptions extends EntryOptions {
 }
 
 export interface LoadOptions extends DefaultOptions, CallOptions {
+  /** Limits the wait for the cache or another process's factory, and then that for this process's own. Default: only `hardTimeout` limits a load. */
+  readonly timeout?: Duration;
   /**
    * Runs the factory even if a fresh value is stored. Others read the old value until the call resolves, and never
    * afterwards. If the factory fails or the cache is unavailable, the call rejects and that value may stay.

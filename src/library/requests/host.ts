@@ -12,6 +12,7 @@ import type { Span } from "../../storage/span.ts";
 import { queryExpositionOf } from "../../telemetry/metrics/exposition.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { withLostWriteReport } from "../lifecycle/exit-report.ts";
+import { ProcessLocks } from "../lifecycle/process-locks.ts";
 import { isProcessStateful } from "../lifecycle/stateful-process.ts";
 import { UnsavedWrites } from "../lifecycle/unsaved-writes.ts";
 import { UnsentRequests } from "../lifecycle/unsent-requests.ts";
@@ -32,11 +33,10 @@ export class Host {
   readonly touches: DeferredTouches;
   readonly unsent: UnsentRequests;
   readonly unsaved: UnsavedWrites;
+  readonly locks: ProcessLocks;
   readonly closed: Promise<void>;
   /** The key prefixes of the session stores. */
   readonly sessionPrefixes: string[] = [];
-  /** The locks whose release is being repeated. */
-  repeatedReleases = 0;
   /** The open query caches, which are included in reports and closed with the node. */
   readonly queryCaches = new Set<{
     readonly id: string;
@@ -64,6 +64,7 @@ export class Host {
     this.counters = new LocalCounters(handle);
     this.touches = new DeferredTouches(handle.runtime);
     this.unsent = new UnsentRequests(handle.runtime);
+    this.locks = new ProcessLocks(handle.runtime);
     this.unsaved = new UnsavedWrites(handle);
     handle.namespaces.queryCaches = async () => this.#queryStatuses();
   }
@@ -238,6 +239,7 @@ export class Host {
     this.handle.near?.lapsedHits.release();
     this.stopDeferring();
     for (const queries of this.queryCaches) void queries.close();
+    if (this.locks.guarded.size > 0) await this.locks.stopAll();
     const saving = this.unsaved.stop();
     if (saving !== undefined) await saving;
     // Only the wait for chunks needs a limit: during an outage, each of them takes a whole deadline.

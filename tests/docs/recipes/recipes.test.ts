@@ -95,6 +95,9 @@ test("the query recipe shares loaded values, serves stale ones and invalidates e
     await one.evaluate(`names.set("${id}", "stale").then(() => names.expire("${id}"))`);
     expect(await other.evaluate(`names.getOrSet("${id}", () => ${query})`)).toBe("stale");
   }
+  await expect
+    .poll(() => other.program.stderr)
+    .toMatch(/RINGCACHE_REFRESH.* a factory of namespace "names" has failed/);
   await one.evaluate('names.invalidateTag("org:7")');
   expect(await other.evaluate('names.get("4")')).toBeUndefined();
 });

@@ -1,8 +1,8 @@
-/** A codec that refuses the values which its serializer would alter, so that `save` gets the types that `load` returned. */
+/** A codec that refuses the values which its serializer would alter, so that every reader gets the types that were given. */
 import { types } from "node:util";
 import { RingcacheError } from "../../base/errors.ts";
-import { Codec, type Encoded } from "../encoding/codec.ts";
-import { jsonSerializer } from "../encoding/serializers.ts";
+import { Codec, type Encoded } from "./codec.ts";
+import { jsonSerializer } from "./serializers.ts";
 
 export class ExactCodec<V> extends Codec<V> {
   /** Throws FIELD_INVALID, besides the errors of any codec. */
@@ -14,7 +14,7 @@ export class ExactCodec<V> extends Codec<V> {
     const kept = classesIn(this.decodeRetained(encoded.bytes, ""), new Set());
     const lost = [...given].find((name) => !kept.has(name));
     if (lost === undefined) return encoded;
-    const message = `the serializer doesn't preserve an instance of ${lost}, so save would get another value: convert it to plain data, or use a custom serializer`;
+    const message = `the serializer doesn't preserve an instance of ${lost}, so it would come back as another value: convert it to plain data, or use a custom serializer`;
     throw new RingcacheError("FIELD_INVALID", message);
   }
 }

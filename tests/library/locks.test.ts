@@ -1,4 +1,4 @@
-/** Attempts to lock that fail after their request was sent, in real processes. */
+/** Locks in real processes: failed attempts, holders that end, and contention. */
 import { expect, onTestFinished, test } from "vitest";
 import { Cluster } from "../support/processes/node-process.ts";
 import { startFolderStore } from "../support/servers/test-store.ts";
@@ -45,4 +45,41 @@ test("a lock whose attempt timed out during a peer's long pause is released afte
     Array(20).fill("DEADLINE_EXCEEDED"),
     Array(20).fill(true),
   ]);
+});
+
+test.each([
+  ["process.exit()", "process.exit(0)"],
+  ["a signal without a listener", 'process.kill(process.pid, "SIGTERM")'],
+  [
+    "a signal that its listener raises again",
+    'process.once("SIGTERM", () => process.kill(process.pid, "SIGTERM")); process.kill(process.pid, "SIGTERM")',
+  ],
+])("withLock releases its lock when the process ends by %s", async (_, ending) => {
+  const [one, peer] = await twoProcesses();
+  await one.run(
+    forEachLock(`
+    const { setTimeout } = process.getBuiltinModule("node:timers/promises");
+    await new Promise((started) => {
+      const work = ({ signal }) => { started(); return setTimeout(1e9, 0, { signal }); };
+      cache.withLock("job " + i, work, { ttl: "25h" }).catch(() => {});
+    });`),
+  );
+  await one.run(`setTimeout(() => { ${ending} })`);
+  await one.exited;
+  expect(await peer.run(isFree)).toEqual(Array(20).fill(true));
+});
+
+test("a process that takes a lock in a loop lets another process have it", async () => {
+  const [one, peer] = await twoProcesses();
+  const looping = one.run(`
+    while (!seen.isDone) await cache.withLock("job", async () => {
+      say("looping");
+      await new Promise((resolve) => setTimeout(resolve, 50));
+      seen.isDone = (await cache.increment("rounds")) >= 100;
+    }, { wait: "1m" });`);
+  await one.said("looping");
+  for (let i = 0; i < 5; i++) await peer.run(`await cache.withLock("job", () => {}, { wait: "1m" })`);
+  expect(await peer.run('return cache.get("rounds")')).toBeLessThan(100);
+  await peer.run('await cache.set("rounds", 100)');
+  await looping;
 });

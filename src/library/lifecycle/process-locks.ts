@@ -1,0 +1,62 @@
+/** What a process keeps track of about its locks. */
+import { RecentMap } from "../../base/recent-map.ts";
+import { type Runtime, settledWithin } from "../../base/runtime.ts";
+
+/** A lock under which `withLock` is running its work. */
+export interface GuardedWork {
+  /** Aborts the work's signal, and resolves when the work has ended and its lock is released. */
+  stop(): Promise<void>;
+  /** Sends the release synchronously. Only for an exit, after which the work can't continue. */
+  abandon(): void;
+}
+
+/** How long a closing cache waits for aborted work. The lock of work that ignores its signal ends by its TTL. */
+const stopMsMax = 1_000;
+/** A process that has taken a lock back to back for `runMsMax` pauses for `yieldMs`, in which a woken waiter can take it. */
+const runMsMax = 100;
+const yieldMs = 10;
+const runsKept = 256;
+
+export class ProcessLocks {
+  readonly guarded: Set<GuardedWork> = new Set();
+  /** The locks whose release is being repeated. */
+  repeatedReleases = 0;
+  readonly #runtime: Runtime;
+  /** By key, this process's latest run of consecutive holds, on the monotonic clock. */
+  readonly #runs = new RecentMap<{ readonly fromMs: number; readonly untilMs: number }>(runsKept);
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+  }
+
+  /** Records a release of the lock that was taken at `takenAtMs`. */
+  released(key: string, takenAtMs: number): void {
+    const last = this.#runs.get(key);
+    const continues =
+      last !== undefined && takenAtMs - last.untilMs < yieldMs && last.untilMs - last.fromMs <= runMsMax;
+    this.#runs.set(key, {
+      fromMs: continues ? last.fromMs : takenAtMs,
+      untilMs: this.#runtime.monotonicMs(),
+    });
+  }
+
+  /** How long the next attempt should pause. A releaser would otherwise always beat the waiter, which must first be woken. */
+  pauseMsOf(key: string): number {
+    const last = this.#runs.get(key);
+    if (last === undefined || last.untilMs - last.fromMs <= runMsMax) return 0;
+    return Math.max(last.untilMs + yieldMs - this.#runtime.monotonicMs(), 0);
+  }
+
+  stopAll(): Promise<void> {
+    return settledWithin(
+      this.#runtime,
+      Promise.all(Array.from(this.guarded, (work) => work.stop())),
+      stopMsMax,
+    );
+  }
+
+  abandonAll(): void {
+    for (const work of this.guarded) work.abandon();
+    this.guarded.clear();
+  }
+}
