@@ -35,7 +35,7 @@ const published = {
   ],
   handlers: ["--rounds", "7", "--seconds", "3"],
   updates: ["--rounds", "7", "--seconds", "3"],
-  helpers: ["--rounds", "5", "--seconds", "2"],
+  helpers: ["--rounds", "5", "--seconds", "1.5"],
   backed: ["--rounds", "7", "--seconds", "3"],
   coordination: ["--rounds", "3", "--seconds", "1"],
   storage: ["--rounds", "3", "--seconds", "0.5", "--entries", "1000000"],

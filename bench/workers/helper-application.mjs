@@ -18,6 +18,7 @@ const ids = Array.from({ length: 500 }, (_, i) => 1_000_000 + i);
 let side;
 
 const cases = {
+  "set, for comparison": (key) => side.set(key),
   "withLock, own names": () => side.withLock(randomUUID()),
   "withLock, one name": () => side.withLock("job"),
   "memoize, hit": (key) => side.memoized({ status: "open", page: 1 }, key),
@@ -52,6 +53,7 @@ const sides = {
     const plan = (limit) => ({ name: "plan", limit, window: "1h", cost: 5 });
     return {
       status: () => cache.status(),
+      set: (key) => cache.set(`plain:${key}`, row),
       withLock: (name) => cache.withLock(name, () => {}, { wait: "1m" }),
       memoized: cache.memoize(async () => row, { name: "list", ttl: "1h" }),
       read: (key) => rows.getOrSet(key, async () => row, { tags: [`tenant:${key}`] }),
@@ -69,6 +71,7 @@ const sides = {
     const read = async (key) =>
       JSON.parse(await redis.get(key)) ?? redis.set(key, JSON.stringify(row), "EX", 3_600);
     return {
+      set: (key) => redis.set(`plain:${key}`, JSON.stringify(row)),
       async withLock(name) {
         const mutex = new Mutex(redis, name, { acquireTimeout: 60_000 });
         await mutex.acquire();

@@ -42,6 +42,8 @@ interface Claim {
   readonly key: Buffer;
   readonly holder: Buffer;
   readonly ttlMs: number;
+  /** When the call began, on the monotonic clock. */
+  readonly askedAtMs: number;
 }
 
 export const lockOptionNames: readonly string[] = ["ttl", "wait", ...callOptionNames];
@@ -67,35 +69,24 @@ export async function lock(
   const waitMs = options.wait === undefined ? 0 : requireDuration(options.wait, "wait");
   const key = scope.key(lockPrefix + (typeof name === "number" ? name : requireKey(name)));
   const { runtime } = scope.host;
-  const startMs = runtime.monotonicMs();
+  const askedAtMs = runtime.monotonicMs();
+  // The holder ID is JSON text, so that it is readable through the other APIs.
+  const holder = Buffer.from(`"${runtime.randomBytes(holderBytes).toString("hex")}"`);
   let lease: Lease | undefined;
   try {
     const yieldMs = Math.min(scope.host.locks.pauseMsOf(key.toString()), waitMs);
     if (yieldMs > 0) await sleep(runtime, yieldMs);
-    lease = await acquire(scope, key, ttlMs, startMs + waitMs, options);
+    lease = await acquire({ scope, key, holder, ttlMs, askedAtMs }, askedAtMs + waitMs, options);
     return lease;
   } finally {
-    (lease === undefined ? scope.counts.missedLocks : scope.counts.acquiredLocks).add(
-      runtime.monotonicMs() - startMs,
-    );
+    const { acquiredLocks, missedLocks } = scope.counts;
+    (lease === undefined ? missedLocks : acquiredLocks).add(runtime.monotonicMs() - askedAtMs);
   }
 }
 
-async function acquire(
-  scope: Scope<unknown>,
-  key: Buffer,
-  ttlMs: number,
-  untilMs: number,
-  call: CallOptions,
-): Promise<Lease | undefined> {
+async function acquire(claim: Claim, untilMs: number, call: CallOptions): Promise<Lease | undefined> {
+  const { scope, key, ttlMs } = claim;
   const { runtime } = scope.host;
-  // The holder ID is JSON text, so that it is readable through the other APIs.
-  const claim = {
-    scope,
-    key,
-    ttlMs,
-    holder: Buffer.from(`"${runtime.randomBytes(holderBytes).toString("hex")}"`),
-  };
   while (true) {
     throwIfAborted(call.signal);
     const sentAtMs = runtime.monotonicMs();
@@ -171,7 +162,6 @@ export class Lease implements AsyncDisposable {
   /** @internal When the last successful acquisition or renewal was sent, on the monotonic clock. */
   confirmedAtMs: number;
   readonly #claim: Claim;
-  readonly #takenAtMs: number;
   #version: Version;
   /** The longest TTL that the lock may have. */
   #ttlMsMax: number;
@@ -179,7 +169,6 @@ export class Lease implements AsyncDisposable {
   /** @internal Use `cache.lock()`. */
   constructor(claim: Claim, version: Version, sentAtMs: number) {
     this.#claim = claim;
-    this.#takenAtMs = sentAtMs;
     this.#version = version;
     this.#ttlMsMax = claim.ttlMs;
     this.confirmedAtMs = sentAtMs;
@@ -210,7 +199,7 @@ export class Lease implements AsyncDisposable {
 
   /** Releases the lock. Returns false if it was no longer held. If it rejects, the release is repeated in the background. */
   async release(): Promise<boolean> {
-    const { scope, key } = this.#claim;
+    const { scope, key, askedAtMs } = this.#claim;
     try {
       return await this.#attemptAsHolder(() =>
         scope.executeUnchecked(removalOf(key, this.#version), wasRemoved),
@@ -219,7 +208,7 @@ export class Lease implements AsyncDisposable {
       this.abandon();
       throw error;
     } finally {
-      scope.host.locks.released(key.toString(), this.#takenAtMs);
+      scope.host.locks.released(key.toString(), askedAtMs);
     }
   }
 

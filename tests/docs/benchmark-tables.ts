@@ -265,6 +265,11 @@ export const blocks: Labels = {
   handlers: handlersTable(),
   updates: updatesTable(),
   backed: backedTable(),
+  helpers: comparison(
+    "helpers",
+    ["Calls a second", ...againstRedis],
+    Object.fromEntries(Object.keys(runs.helpers.cases).map((name) => [name, name])),
+  ),
   "Redis libraries": comparison("libraries", ["Call", ...againstRedis], {
     "Rate limiter: CPU time": "rate limiter, 50 a second: CPU per call",
     "Rate limiter: p50 latency": "rate limiter, 50 a second: p50",

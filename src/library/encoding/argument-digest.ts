@@ -19,7 +19,10 @@ function textOf(value: unknown, depth: number, fieldName = ""): string {
   if (typeof value !== "object" || value === null) return String(value);
   if (depth === depthMax) throw refusal("a circular reference");
   const inner = (part: unknown): string => textOf(part, depth + 1);
-  if (Array.isArray(value)) return `[${Array.from(value, inner).join()}]`;
+  if (Array.isArray(value))
+    return value.findIndex(isBeyondJson) === -1
+      ? JSON.stringify(value)
+      : `[${Array.from(value, inner).join()}]`;
   if (types.isDate(value)) return `Time(${value.getTime()})`;
   if (types.isRegExp(value)) return `RegExp(${inner(String(value))})`;
   if (types.isUint8Array(value)) return `Bytes(${hash("sha256", value, "base64url")})`;
@@ -33,6 +36,11 @@ function textOf(value: unknown, depth: number, fieldName = ""): string {
   const fields = Object.entries(value).filter(([, field]) => field !== undefined);
   const texts = fields.map(([name, field]) => `${JSON.stringify(name)}:${textOf(field, depth + 1, name)}`);
   return `{${(isSortOrder(value, fieldName) ? texts : texts.sort()).join()}}`;
+}
+
+/** A list of IDs has the same text as JSON, which is much faster to produce. */
+function isBeyondJson(value: unknown): boolean {
+  return typeof value !== "string" && !Number.isFinite(value);
 }
 
 /** Whether the object lists sort columns, whose order matters: `{ name: "ASC" }` in SQL's ORMs, or `sort: { name: 1 }` in MongoDB. */

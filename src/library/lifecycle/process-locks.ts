@@ -29,13 +29,13 @@ export class ProcessLocks {
     this.#runtime = runtime;
   }
 
-  /** Records a release of the lock that was taken at `takenAtMs`. */
-  released(key: string, takenAtMs: number): void {
+  /** Records a release of the lock that was requested at `askedAtMs`. A wait counts towards the run, because others may be waiting too. */
+  released(key: string, askedAtMs: number): void {
     const last = this.#runs.get(key);
     const continues =
-      last !== undefined && takenAtMs - last.untilMs < yieldMs && last.untilMs - last.fromMs <= runMsMax;
+      last !== undefined && askedAtMs - last.untilMs < yieldMs && last.untilMs - last.fromMs <= runMsMax;
     this.#runs.set(key, {
-      fromMs: continues ? last.fromMs : takenAtMs,
+      fromMs: continues ? last.fromMs : askedAtMs,
       untilMs: this.#runtime.monotonicMs(),
     });
   }
