@@ -225,3 +225,27 @@ test("the entries that a hook stores have the cache's version", async () => {
   onTestFinished(() => cache.close());
   expect(await cache.get("k")).toBe("loaded");
 });
+
+test.each([
+  ["large", "x".repeat(3_000_000), {}],
+  ["compressed", "x".repeat(10_000), { compress: { aboveBytes: 100 } }],
+  ["sliding", "x", { defaults: { idle: 60, stale: 60, tags: ["tag"] } }],
+])(
+  "a %s entry is hidden from version 0, also when it is read from another node",
+  async (_, value, options) => {
+    const coordination = new Embedded();
+    const member = await createCache({ coordination, partitions: 1 });
+    const client = await createCache({ coordination, partitions: 1, role: "client" });
+    onTestFinished(() => client.close().then(() => member.close()));
+    for (const version of [2, 0]) {
+      await member.namespace("rows", { ...options, version }).set("k", value);
+      const reads = await Promise.all([member, client, client, client].map((cache) => cache.get("rows:k")));
+      expect(reads.map((read) => read === (version === 0 ? value : undefined))).toEqual([
+        true,
+        true,
+        true,
+        true,
+      ]);
+    }
+  },
+);

@@ -13,10 +13,8 @@ import {
   hasIdleAt,
   isLarge,
   isTimed,
-  noExtension,
   opaqueFlags,
   Type,
-  timeBytes,
   typeOf,
 } from "../../storage/extension.ts";
 import { encodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
@@ -38,6 +36,7 @@ import { dropFragments, isReserved } from "./fragments.ts";
 import { nameOf } from "./key-name.ts";
 import type { Operation } from "./operation.ts";
 import type { RemovalWindows } from "./removal-windows.ts";
+import { hasSchemaTagAt } from "./reserved-tags.ts";
 import type { Result } from "./result.ts";
 import { ScriptClock } from "./script-clock.ts";
 import { type Load, SingleFlight, type Waiter } from "./single-flight.ts";
@@ -265,12 +264,10 @@ export class Keyspace {
     return this.#ref !== 0 && isLarge(this.store.access.flags);
   }
 
-  /** The tags of the entry that was looked up last. */
-  get tags(): readonly Buffer[] {
-    const { access } = this.store;
-    // Most extensions have only a time.
-    if (this.#ref === 0 || (access.flags & Flag.length) <= 1 + timeBytes) return noExtension.tags;
-    return new Entry(access.entry(this.#ref)).tags;
+  /** Whether the entry found by {@link read} has a schema version. Its extension precedes the value. */
+  get isVersioned(): boolean {
+    const length = this.#ref === 0 ? 0 : this.store.access.flags & Flag.length;
+    return length !== 0 && hasSchemaTagAt(this.#value.bytes as Buffer, this.#value.from - length);
   }
 
   /** The remaining TTL of the entry found by {@link read}; 0 if it has no expiry. */

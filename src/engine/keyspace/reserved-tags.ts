@@ -1,5 +1,6 @@
 /** The tags that have a meaning to ringcache itself. */
-import { decodeExtension, Flag } from "../../storage/extension.ts";
+import { decodeExtension, Flag, tagCountOffsetOf } from "../../storage/extension.ts";
+import { equalBytes, spanOf } from "../../storage/span.ts";
 
 /**
  * The tag of entries that are valid only if they have seen every invalidation. A backup or a disk may hold an entry without
@@ -23,7 +24,7 @@ export function isUnrestorable(flags: number, stored: Buffer): boolean {
  * tag, so replicas, disks and backups preserve it. An entry without that tag has version 0.
  */
 export const schemaTagPrefix = "ringcache:version:";
-const prefix = Buffer.from(schemaTagPrefix);
+const prefix = spanOf(Buffer.from(schemaTagPrefix));
 
 /** The part of an entry that decides which callers may use it. */
 export interface Tagged {
@@ -31,10 +32,19 @@ export interface Tagged {
   readonly tags: readonly Buffer[];
 }
 
+function isSchemaTagAt(bytes: Buffer, at: number, length: number): boolean {
+  return length > prefix.length && equalBytes(bytes, at, prefix);
+}
+
 export function schemaTagIn(tags: readonly Buffer[]): Buffer | undefined {
   const first = tags[0];
-  const isLonger = first !== undefined && first.length > prefix.length;
-  return isLonger && prefix.compare(first, 0, prefix.length) === 0 ? first : undefined;
+  return first !== undefined && isSchemaTagAt(first, 0, first.length) ? first : undefined;
+}
+
+/** Reads a non-empty extension without decoding it, because every library read needs the answer. */
+export function hasSchemaTagAt(bytes: Buffer, at: number): boolean {
+  const offset = tagCountOffsetOf(bytes[at]!);
+  return offset !== 0 && isSchemaTagAt(bytes, at + offset + 2, bytes[at + offset + 1]!);
 }
 
 export function withoutSchemaTag(tags: readonly Buffer[]): readonly Buffer[] {

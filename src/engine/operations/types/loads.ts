@@ -18,7 +18,7 @@ import {
   operation,
   type Request,
 } from "../../keyspace/operation.ts";
-import { satisfies, schemaTagIn } from "../../keyspace/reserved-tags.ts";
+import { satisfies } from "../../keyspace/reserved-tags.ts";
 import type { Result } from "../../keyspace/result.ts";
 import { copyOfFound, type Found, foundOf, resultOf } from "./entries.ts";
 import {
@@ -218,7 +218,7 @@ export const load: Execute = (space, request) => {
   if (flags === afterGet) {
     const { hits, misses } = space;
     const value = get(space, request);
-    if (value !== null && schemaTagIn(space.tags) === undefined) return value;
+    if (value !== null && !space.isVersioned) return value;
     // The next lookup counts the request.
     Object.assign(space, { hits, misses });
   }

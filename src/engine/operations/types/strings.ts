@@ -9,7 +9,7 @@ import { expiryAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { expiresAtMsMax, noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
 import { type ArgumentsOf, type Code, type Operation, onlyUnversioned } from "../../keyspace/operation.ts";
-import { hasSchema, schemaTagIn } from "../../keyspace/reserved-tags.ts";
+import { hasSchema } from "../../keyspace/reserved-tags.ts";
 import { ok, type Result, stringTooLong, wrongType } from "../../keyspace/result.ts";
 import { addDecimals, decimalBytesMax } from "./decimal.ts";
 
@@ -26,7 +26,7 @@ const notAFloat: Result = { failure: "ERR value is not a valid float" };
 export const get: Execute = (space, { keys, flags }) => {
   const value = space.read(keys[0]!);
   if (space.type !== Type.string) return wrongType;
-  return flags === onlyUnversioned && schemaTagIn(space.tags) !== undefined ? null : value;
+  return flags === onlyUnversioned && space.isVersioned ? null : value;
 };
 
 /** Returns the value and its TTL in milliseconds (0 for none), or null. */
