@@ -113,7 +113,8 @@ export const countCalls: Execute = (space, request) => {
     const result = [sum, ttlMsAt(expiresAtMs, space.nowMs), expiresAtMs, Number(isSameWindow)];
     return agesMs.length === 0 && !isDenied ? result : [...result, agesMs.length, Number(isDenied)];
   };
-  // A denied call writes nothing, so a flood of them isn't replicated.
+  // A denied call writes nothing, so a flood of them isn't replicated. It still protects its counter from eviction.
+  if (isDenied) space.store.access.useHash(space.hash(key));
   if (isDenied && calls === 0 && foundId !== 0) return resultOf(found === undefined ? null : before, foundId);
   const expiry = agesMs.length === 0 ? callExpiry : fromNow(windowMs - agesMs[0]!);
   const store = (value: Buffer, expiry: number): Result =>
