@@ -10,10 +10,12 @@ const mib = 1024 * 1024;
 let arena: Arena;
 let port: number;
 
-beforeAll(async () => {
+async function openArena(): Promise<void> {
   arena = await Arena.open();
   port = arena.redisPort(arena.nodes[0]!);
-});
+}
+
+beforeAll(openArena);
 
 afterAll(() => arena?.close());
 
@@ -171,31 +173,33 @@ test("pathological glob patterns don't delay other clients", async () => {
   });
 });
 
-test("commands with very many arguments get their reply", async () => {
+async function sendManyArguments(tag: string): Promise<void> {
   const count = 130_000;
+  const keys = Array.from({ length: count }, (_, i) => `many:${tag}${i}`);
+  await clients(1, async (client) => {
+    // Takes an array, because a JavaScript call can't have this many arguments.
+    const ask = async (name: string, args: readonly string[]): Promise<string> => {
+      await client.send(encode([name, ...args]));
+      return (await client.reply()).toString("latin1");
+    };
+    const pairs = keys.slice(0, 50_000).flatMap((key) => [key, "v"]);
+    expect(await ask("MSET", pairs)).toBe("+OK\r\n");
+    expect(await ask("EXISTS", keys)).toBe(":50000\r\n");
+    expect(await ask("TOUCH", keys)).toBe(":50000\r\n");
+    expect(await ask("WATCH", keys)).toBe("+OK\r\n");
+    expect(await ask("MGET", keys)).toBe(
+      `*${count}\r\n${"$1\r\nv\r\n".repeat(50_000)}${"$-1\r\n".repeat(count - 50_000)}`,
+    );
+    expect(await ask("UNLINK", keys.slice(0, 10))).toBe(":10\r\n");
+    expect(await ask("DEL", keys)).toBe(":49990\r\n");
+    await client.send(encode(["SUBSCRIBE", ...keys]));
+    for (let i = 0; i < 10; i++) expect((await client.reply()).toString()).toContain(keys[i]);
+  });
+}
+
+test("commands with very many arguments get their reply", async () => {
   await arena.withstands("130,000 arguments in one command", async () => {
-    for (const tag of ["", "{one slot}"]) {
-      const keys = Array.from({ length: count }, (_, i) => `many:${tag}${i}`);
-      await clients(1, async (client) => {
-        // Takes an array, because a JavaScript call can't have this many arguments.
-        const ask = async (name: string, args: readonly string[]): Promise<string> => {
-          await client.send(encode([name, ...args]));
-          return (await client.reply()).toString("latin1");
-        };
-        const pairs = keys.slice(0, 50_000).flatMap((key) => [key, "v"]);
-        expect(await ask("MSET", pairs)).toBe("+OK\r\n");
-        expect(await ask("EXISTS", keys)).toBe(":50000\r\n");
-        expect(await ask("TOUCH", keys)).toBe(":50000\r\n");
-        expect(await ask("WATCH", keys)).toBe("+OK\r\n");
-        expect(await ask("MGET", keys)).toBe(
-          `*${count}\r\n${"$1\r\nv\r\n".repeat(50_000)}${"$-1\r\n".repeat(count - 50_000)}`,
-        );
-        expect(await ask("UNLINK", keys.slice(0, 10))).toBe(":10\r\n");
-        expect(await ask("DEL", keys)).toBe(":49990\r\n");
-        await client.send(encode(["SUBSCRIBE", ...keys]));
-        for (let i = 0; i < 10; i++) expect((await client.reply()).toString()).toContain(keys[i]);
-      });
-    }
+    for (const tag of ["", "{one slot}"]) await sendManyArguments(tag);
   });
 });
 
@@ -253,5 +257,20 @@ test("queued transactions and unread messages stay within the buffer budget", as
       await pause(1_000);
     });
     await sendWithoutReading(100, encode(["SUBSCRIBE", "channel"]), published);
+  });
+});
+
+// Last, because it leaves the nodes filled.
+test("the garbage of commands with very many arguments doesn't take a filled node beyond its container size", async () => {
+  // New nodes, because the allocator keeps a varying amount of the earlier tests' memory.
+  await arena.close();
+  await openArena();
+  await arena.withstands("130,000 arguments on a filled node", async () => {
+    await clients(1, async (client) => {
+      const value = Buffer.alloc(50_000, "f");
+      for (let i = 0; i < 4_000; i++)
+        expect(isError(await client.command("SET", `fill:${i}`, value))).toBe(false);
+    });
+    for (const tag of ["", "{one slot}"]) await sendManyArguments(tag);
   });
 });

@@ -6,7 +6,7 @@ import { residentBytes } from "../../base/machine.ts";
 import { afterCollections, type Runtime } from "../../base/runtime.ts";
 import { padTransitBuffers } from "../../base/transit-buffer.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
-import { BufferGarbage, type Collector } from "./buffer-garbage.ts";
+import { type Collector, GarbageGuard } from "./garbage-guard.ts";
 
 const megabyte = 1024 * 1024;
 const v8Version = Number.parseInt(process.versions.v8, 10);
@@ -24,6 +24,10 @@ let collect: (() => void) | undefined;
 const v8Collector: Collector = {
   residentBytes,
   bufferBytes: () => getHeapStatistics().external_memory,
+  oldGenerationBytes: () =>
+    getHeapSpaceStatistics()
+      .filter(({ space_name }) => space_name !== "new_space")
+      .reduce((sum, { space_used_size }) => sum + space_used_size, 0),
   // Pages that are never written take no memory, but V8 counts them and starts marking incrementally. A forced
   // collection would stop the node for several times as long.
   start: () => void Buffer.allocUnsafeSlow(pressureBytes),
@@ -60,16 +64,16 @@ export function fixHeapGrowth(): void {
 export function limitGarbage(runtime: Runtime, budget: BufferBudget, memoryLimitBytes: () => number): void {
   Buffer.poolSize = bufferPoolBytes;
   padTransitBuffers();
-  const buffers = new BufferGarbage(
+  const guard = new GarbageGuard(
     runtime,
     v8Collector,
     () => 1.1 * memoryLimitBytes() + budget.sizeBytesMax + 200 * megabyte,
   );
   for (const admission of [budget.clients, budget.peers])
-    admission.onFreed = (sizeBytes) => buffers.discarded(sizeBytes);
+    admission.onFreed = (sizeBytes) => guard.discarded(sizeBytes);
   const limitYoung = maySet(/--[\w-]*semi.space/) ? youngLimiter() : undefined;
   afterCollections(() => {
-    buffers.collected();
+    guard.collected();
     limitYoung?.();
   });
 }

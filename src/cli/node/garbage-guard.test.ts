@@ -1,25 +1,26 @@
 import { expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { BufferGarbage } from "./buffer-garbage.ts";
+import { GarbageGuard } from "./garbage-guard.ts";
 
 const megabyte = 1024 * 1024;
 
 function watched(residentMb: number, sizeMbMax = () => 405) {
   const runtime = new ManualRuntime();
-  const state = { bufferMb: 20, residentMb, polls: 0, started: 0, run: 0 };
+  const state = { bufferMb: 20, oldMb: 25, residentMb, polls: 0, started: 0, run: 0 };
   const collector = {
     residentBytes: () => state.residentMb * megabyte,
     bufferBytes: () => {
       state.polls++;
       return state.bufferMb * megabyte;
     },
+    oldGenerationBytes: () => state.oldMb * megabyte,
     start: () => void state.started++,
     run: () => {
       state.started++;
       state.run++;
     },
   };
-  new BufferGarbage(runtime, collector, () => sizeMbMax() * megabyte).collected();
+  new GarbageGuard(runtime, collector, () => sizeMbMax() * megabyte).collected();
   const startedAt = async (bufferMb: number): Promise<number> => {
     state.bufferMb = bufferMb;
     await runtime.advance(10);
@@ -36,6 +37,19 @@ test("close to the container size, a collection starts whenever buffers have gro
   expect(await startedAt(5)).toBe(1);
   expect(await startedAt(30)).toBe(1);
   expect(await startedAt(35)).toBe(2);
+});
+
+test.each([
+  [200, 0],
+  [330, 2],
+])("at %i of 405 MB, growth of the old generation runs %i collections at once", async (residentMb, run) => {
+  const { runtime, state } = watched(residentMb);
+  // Only 85 and 95 exceed both 80 MB and one and a half times the size after the last collection.
+  for (const oldMb of [75, 85, 120, 60, 88, 95]) {
+    state.oldMb = oldMb;
+    await runtime.advance(100);
+  }
+  expect(state).toMatchObject({ started: run, run });
 });
 
 test.each([
