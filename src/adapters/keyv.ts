@@ -10,10 +10,12 @@ import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
 import { requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
-import { settledBatch } from "../library/encoding/results.ts";
+import { orFirstError } from "../library/encoding/results.ts";
 import { type Serializer, structuredSerializer } from "../library/encoding/serializers.ts";
 import { adapterOptions } from "../library/namespaces.ts";
-import { exactly } from "../library/options/entry-options.ts";
+import { exactly, type SetOptions } from "../library/options/entry-options.ts";
+import { inChunks } from "../library/requests/chunks.ts";
+import { withEntryOptions } from "../library/requests/many.ts";
 import { KeyRange } from "./shared/key-range.ts";
 
 export interface KeyvStoreEntry {
@@ -47,6 +49,10 @@ class Unshared {
 }
 
 type Stored = string | Unshared;
+
+function optionsOf(ttlMs: number | undefined): SetOptions {
+  return exactly(!ttlMs || ttlMs > ttlMsMax ? 0 : ttlMs / 1_000);
+}
 
 function unwrap(stored: Stored | undefined): string | undefined {
   return stored instanceof Unshared ? (stored.value as string) : stored;
@@ -136,19 +142,32 @@ export class KeyvRingcache {
   async set(key: string, value: string, ttl?: number): Promise<boolean> {
     const stored = this.#storedKey(key);
     if (ttl && ttl < 0) await this.#cache.delete(stored);
-    else await this.#cache.set(stored, value, exactly(!ttl || ttl > ttlMsMax ? 0 : ttl / 1_000));
+    else await this.#cache.set(stored, value, optionsOf(ttl));
     return true;
   }
 
   async getMany(keys: string[]): Promise<(string | undefined)[]> {
     const stored = keys.map((key) => this.#storedKey(key));
-    const found = await settledBatch(this.#cache.getMany(stored));
-    for (const error of found.errors.values()) throw error;
+    const found = await orFirstError(this.#cache.getMany(stored));
     return stored.map((key) => unwrap(found.get(key)));
   }
 
   async setMany(entries: KeyvStoreEntry[]): Promise<boolean[]> {
-    return await Promise.all(entries.map(({ key, value, ttl }) => this.set(key, value, ttl)));
+    const latest = [...new Map(entries.map((entry) => [this.#storedKey(entry.key), entry]))];
+    const { kept = [], expired = [] } = Object.groupBy(latest, ([, { ttl }]) =>
+      ttl && ttl < 0 ? "expired" : "kept",
+    );
+    const options = withEntryOptions((index) => optionsOf(kept[index]![1].ttl));
+    await Promise.all([
+      orFirstError(
+        this.#cache.setMany(
+          kept.map(([key, { value }]) => [key, value]),
+          options,
+        ),
+      ),
+      orFirstError(this.#cache.deleteMany(expired.map(([key]) => key))),
+    ]);
+    return entries.map(() => true);
   }
 
   async delete(key: string): Promise<boolean> {
@@ -157,7 +176,10 @@ export class KeyvRingcache {
 
   /** Returns whether all keys existed, or with Keyv 6, one boolean per key. */
   async deleteMany<Result extends boolean | boolean[] = boolean>(keys: string[]): Promise<Result> {
-    const existed = await Promise.all(keys.map((key) => this.delete(key)));
+    const stored = keys.map((key) => this.#storedKey(key));
+    const deleted = await orFirstError(this.#cache.deleteMany(new Set(stored)));
+    // Only the first mention of a key finds it.
+    const existed = stored.map((key) => deleted.get(key) === true && deleted.delete(key));
     return (this.#isKeyv6 ? existed : existed.every(Boolean)) as Result;
   }
 
@@ -166,7 +188,11 @@ export class KeyvRingcache {
   }
 
   async hasMany(keys: string[]): Promise<boolean[]> {
-    return await Promise.all(keys.map((key) => this.has(key)));
+    const found: boolean[] = [];
+    await inChunks(keys, {}, async (part) =>
+      found.push(...(await Promise.all(part.map((key) => this.has(key))))),
+    );
+    return found;
   }
 
   /** Removes the entries of this namespace. */

@@ -9,10 +9,11 @@
 import { isAnyArrayBuffer } from "node:util/types";
 import { RingcacheError } from "../base/errors.ts";
 import type { Cache } from "../library/cache.ts";
-import { settledBatch } from "../library/encoding/results.ts";
+import { orFirstError } from "../library/encoding/results.ts";
 import { plainJsonSerializer } from "../library/encoding/serializers.ts";
 import { adapterOptions } from "../library/namespaces.ts";
-import { exactly } from "../library/options/entry-options.ts";
+import { exactly, type SetOptions } from "../library/options/entry-options.ts";
+import { withEntryOptions } from "../library/requests/many.ts";
 import { KeyRange } from "./shared/key-range.ts";
 import { type AdapterOptions, LazyCache } from "./shared/lazy-cache.ts";
 
@@ -38,6 +39,10 @@ export interface RingcacheDriver {
   getItemRaw(key: string): Promise<Uint8Array | null>;
   setItem(key: string, value: string, options?: ItemOptions): Promise<void>;
   setItemRaw(key: string, value: unknown, options?: ItemOptions): Promise<void>;
+  setItems(
+    items: { key: string; value: string; options?: ItemOptions }[],
+    options?: ItemOptions,
+  ): Promise<void>;
   removeItem(key: string): Promise<void>;
   /** Lists the keys that start with `base`, or all keys if it is omitted. */
   getKeys(base?: string): Promise<string[]>;
@@ -70,27 +75,31 @@ export default function ringcacheDriver(options: RingcacheDriverOptions = {}): R
     });
     return await call(cache).catch(throwJoinFailure);
   };
-  const setItemRaw: RingcacheDriver["setItemRaw"] = (key, value, given) => {
+  const optionsOf = (given: ItemOptions | undefined): SetOptions => {
     const seconds = given?.ttl ?? ttl;
     // Only `defaults` from the driver's options apply. An application's cache has defaults for its own values.
     const usesDefaults = !seconds && seconds !== 0 && rest.cache === undefined;
-    return withCache((cache) =>
-      cache.set(key, bytesOf(value), usesDefaults ? undefined : exactly(seconds || 0)),
-    );
+    return usesDefaults ? {} : exactly(seconds || 0);
   };
+  const setItemRaw: RingcacheDriver["setItemRaw"] = (key, value, given) =>
+    withCache((cache) => cache.set(key, bytesOf(value), optionsOf(given)));
   return {
     name: "ringcache",
     options,
     hasItem: (key) => withCache((cache) => cache.has(key)),
     getItem: async (key) => textOf(await withCache((cache) => cache.get(key))),
     getItems: async (items) => {
-      const found = await withCache((cache) => settledBatch(cache.getMany(items.map(({ key }) => key))));
-      for (const error of found.errors.values()) throwJoinFailure(error);
+      const found = await withCache((cache) => orFirstError(cache.getMany(items.map(({ key }) => key))));
       return items.map(({ key }) => ({ key, value: textOf(found.get(key)) }));
     },
     getItemRaw: async (key) => (await withCache((cache) => cache.get(key))) ?? null,
     setItem: setItemRaw,
     setItemRaw,
+    setItems: async (items, common) => {
+      const entries = items.map(({ key, value }) => [key, bytesOf(value)] as const);
+      const options = withEntryOptions((index) => optionsOf({ ...common, ...items[index]!.options }));
+      await withCache((cache) => orFirstError(cache.setMany(entries, options)));
+    },
     removeItem: async (key) => {
       await withCache((cache) => cache.delete(key));
     },

@@ -50,9 +50,9 @@ export async function invalidateTag(
   const { handle, unsent } = scope.host;
   const partitionCount =
     handle.joining === undefined ? handle.facts.partitionCount : defaultNodeConfig.partitions;
-  const size = Math.min(Math.ceil(lookupsPerChunkMax / partitionCount), tagsPerOperationMax);
+  const share = Math.max(partitionCount / lookupsPerChunkMax, 1 / tagsPerOperationMax);
   await scope.host.removing(call, (removal) =>
-    inChunks(names, { size, unsent }, (tags) =>
+    inChunks(names, { shareOf: () => share, unsent }, (tags) =>
       invalidateAllPartitions(scope, removal, operation(Code.invalidateTags, [], { flags, tags }), call),
     ),
   );

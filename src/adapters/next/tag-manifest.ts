@@ -9,7 +9,7 @@ import { createHash } from "node:crypto";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
-import { settledBatch } from "../../library/encoding/results.ts";
+import { orFirstError } from "../../library/encoding/results.ts";
 import { adapterOptions } from "../../library/namespaces.ts";
 import { exactly } from "../../library/options/entry-options.ts";
 
@@ -97,8 +97,7 @@ export class TagManifest {
   }
 
   async #getMany(keys: readonly string[]): Promise<ReadonlyMap<string, Shard>> {
-    const shards = await settledBatch(this.#shards.getMany(new Set(keys)));
-    for (const error of shards.errors.values()) throw error;
+    const shards = await orFirstError(this.#shards.getMany(new Set(keys)));
     this.#hasExisted ||= shards.size > 0;
     return shards;
   }

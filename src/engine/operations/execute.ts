@@ -7,7 +7,7 @@ import { messageOf } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
 import { isBackedKey } from "../../storage/databases.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
-import { Span } from "../../storage/span.ts";
+import { type Key, Span, spanEquals } from "../../storage/span.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import { At } from "../arguments/fields.ts";
 import { fragmentsOf, headUnder, isReserved } from "../keyspace/fragments.ts";
@@ -27,6 +27,7 @@ import { operationTable } from "./table.ts";
 import { isExistenceCheck, PutFlag } from "./types/entries.ts";
 import { withoutWindow } from "./windows.ts";
 
+const noKeys: readonly Key[] = [];
 const mib = 1024 * 1024;
 /** Space reserved in a message apart from a batch's changes and results: headers, a key and the trace context. */
 const otherBytesMax = 192 * 1024;
@@ -47,6 +48,29 @@ const operationsPerSum = 16;
 
 export function partsOf(request: Request): readonly Operation[] {
   return request.code === atomicBatchCode ? request.parts : [request];
+}
+
+/** The keys that an atomic batch has besides `request.keys[0]`. Some may be repeated. */
+export function furtherKeysOf(request: Request): readonly Key[] {
+  if (request.code !== atomicBatchCode) return noKeys;
+  let further: Key[] | undefined;
+  let last = request.keys[0]!;
+  for (const { keys } of request.parts) {
+    for (const key of keys) {
+      if (key === last || spanEquals(key, last.bytes, last.from, last.to)) continue;
+      further ??= [];
+      further.push(key);
+      last = key;
+    }
+  }
+  return further ?? noKeys;
+}
+
+/** The number of operations that the request counts as. A batch that has a `kind` counts once per key. */
+export function keyCountOf(request: Request): number {
+  return request.code === atomicBatchCode && request.kind !== undefined
+    ? 1 + furtherKeysOf(request).length
+    : 1;
 }
 
 /** The kind that the request is counted as in metrics. */

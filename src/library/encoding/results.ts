@@ -36,6 +36,13 @@ export function requireComplete<T>(results: Results<T>, method: string, writes =
   return results;
 }
 
+/** Rejects with the error of the first failed key, for interfaces that don't know {@link BatchError}. */
+export async function orFirstError<T>(batch: Promise<Results<T>>): Promise<Results<T>> {
+  const results = await settledBatch(batch);
+  for (const error of results.errors.values()) throw error;
+  return results;
+}
+
 /** Resolves even if keys have failed, for callers that examine `errors`. */
 export function settledBatch<T>(batch: Promise<Results<T>>): Promise<Results<T>> {
   return batch.catch((error: unknown) => {

@@ -20,6 +20,7 @@ export class FirstRead implements ReadRules<Negative> {
   readonly tags: readonly string[] | undefined;
   readonly #scope: Scope<unknown>;
   readonly limits: LoadOptions;
+  readonly precedesLoad = true;
   /** The load request, until its outcome has been taken. */
   #sent:
     | { readonly key: Buffer; readonly answer: Promise<unknown>; readonly guarded: Promise<unknown> }

@@ -4,8 +4,12 @@
  * 1. A key bypasses the near cache for some reads after several of its entries in a row are invalidated with few hits.
  * 2. While the near cache as a whole costs more than it saves, only keys that are read repeatedly are admitted, as in
  *    TinyLFU (Einziger et al., 2017). This covers keys that are read too rarely for the first rule.
+ * 3. A key in a long list is admitted only from its second read on, because the list may be a scan.
  */
 import type { Runtime } from "../../base/runtime.ts";
+
+/** `always`: however often the key changes. `repeated`: only if the key has been read that way before. */
+export type Admission = "always" | "repeated";
 
 export interface AdmissionParameters {
   /** An entry has paid for itself after this many hits. At most 23, so that a shortfall fits in a byte. */
@@ -63,6 +67,8 @@ const toleratedDrops = 48;
 const replacementPauseMs = 60_000;
 /** The size of the arrays that are indexed by key hash. Keys that collide share their statistics. */
 const hashSlots = 65_536;
+/** The size of the filter of keys that were read in long lists. It is emptied when an eighth of it is set. */
+const seenBits = 2 ** 21;
 
 export class NearAdmission {
   readonly #parameters: AdmissionParameters;
@@ -75,6 +81,8 @@ export class NearAdmission {
   /** By key hash: the window of the last read, modulo 2^16, and the number of reads in consecutive windows. */
   readonly #lastReadWindows = new Uint16Array(hashSlots);
   readonly #reads = new Uint8Array(hashSlots);
+  #seen: Uint8Array | undefined;
+  #seenCount = 0;
   #window = 1;
   #misses = 0;
   #evictions = 0;
@@ -107,6 +115,17 @@ export class NearAdmission {
     this.#reads[hash] = Math.min(reads + 1, usefulHits);
     if (this.#bypasses[hash] === 0) return reads === usefulHits || !this.#needsRepeatedReads;
     this.#bypasses[hash]!--;
+    return false;
+  }
+
+  /** Whether this was probably called for the key before. */
+  isRepeated(prefix: string, name: string): boolean {
+    const bit = hashOf(prefix, name) % seenBits;
+    this.#seen ??= new Uint8Array(seenBits / 8);
+    const seen = this.#seen;
+    if ((seen[bit >>> 3]! & (1 << (bit & 7))) !== 0) return true;
+    seen[bit >>> 3]! |= 1 << (bit & 7);
+    if (++this.#seenCount % (seenBits / 8) === 0) this.#seen = undefined;
     return false;
   }
 
@@ -175,7 +194,11 @@ export class NearAdmission {
 }
 
 function hashSlotOf(prefix: string, name: string): number {
-  return (fnv1a(name, fnv1a(prefix, 0x811c9dc5)) >>> 0) % hashSlots;
+  return hashOf(prefix, name) % hashSlots;
+}
+
+function hashOf(prefix: string, name: string): number {
+  return fnv1a(name, fnv1a(prefix, 0x811c9dc5)) >>> 0;
 }
 
 function fnv1a(text: string, seed: number): number {

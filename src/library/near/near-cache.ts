@@ -19,7 +19,7 @@ import { requireKey } from "../encoding/keys.ts";
 import { structuredSerializer } from "../encoding/serializers.ts";
 import { freezeAndMeasure } from "../encoding/sharing.ts";
 import { LapsedHits } from "./lapsed-hits.ts";
-import type { NearAdmission } from "./near-admission.ts";
+import type { Admission, NearAdmission } from "./near-admission.ts";
 import { type Content, Detail, type Group, NearEntry, type Registry, type Wanted } from "./near-entry.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "./near-tracker.ts";
 
@@ -176,9 +176,10 @@ export class NearValues<V> {
   }
 
   /** Whether to cache the result of the read that follows a miss. */
-  admits(name: string, detail: Detail = Detail.value, isAlways = false): boolean {
+  admits(name: string, detail: Detail = Detail.value, admission?: Admission): boolean {
     if (!this.#tracker.isOn || !this.#serves(detail)) return false;
-    return isAlways || this.#admission.admits(this.#prefix, requireKey(name));
+    if (admission === "repeated" && !this.#admission.isRepeated(this.#prefix, requireKey(name))) return false;
+    return admission === "always" || this.#admission.admits(this.#prefix, requireKey(name));
   }
 
   /** See `Cache.peek`. */

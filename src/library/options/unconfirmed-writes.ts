@@ -4,13 +4,13 @@ export class UnconfirmedWrites {
   pending = 0;
   failed = 0;
 
-  began(): void {
-    this.pending++;
+  began(count = 1): void {
+    this.pending += count;
     this.onBegin?.();
   }
 
-  ended(hasFailed: boolean): void {
-    this.pending--;
-    if (hasFailed) this.failed++;
+  ended(hasFailed: boolean, count = 1): void {
+    this.pending -= count;
+    if (hasFailed) this.failed += count;
   }
 }

@@ -17,7 +17,7 @@ test.each([
 ])("an exiting process sends each remaining chunk of %j once", async (items, expected) => {
   const unsent = new UnsentRequests(new ManualRuntime());
   const sent: number[][] = [];
-  const call = inChunks(items, { size: 2, unsent }, async (chunk) => sent.push(chunk));
+  const call = inChunks(items, { shareOf: () => 1 / 2, unsent }, async (chunk) => sent.push(chunk));
   expect(sent).toEqual([[1, 2]]);
   unsent.sendAll(1);
   expect(sent.join(" ")).toBe(expected);

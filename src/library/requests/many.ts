@@ -1,15 +1,41 @@
 /** `getMany`, `setMany` and `deleteMany`. A failed key doesn't stop the others. */
 
 import { requireIterable } from "../../config/options.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
-import { removedIn } from "../../node/routing/removal.ts";
+import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
+import type { Put } from "../../engine/operations/types/entries.ts";
+import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { type CallOptions, checkCall, isOne } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
 import { inChunks } from "./chunks.ts";
-import type { Host } from "./host.ts";
+import { KeyChunk } from "./key-chunk.ts";
 import { type ReadRules, read } from "./reading.ts";
-import type { Scope } from "./scope.ts";
+import { type Scope, writeOperationOf } from "./scope.ts";
+
+/** The limits on what a call has in flight. A chunk ends with the key that reaches one. */
+const chunkKeysMax = 2_048;
+const chunkBytesMax = 8 * 1024 * 1024;
+/** A longer list may be a scan, whose values would cost more to keep in the near cache than to read. */
+const admittedKeysMax = 32;
+
+/** Shared by all copies of this package. */
+const entryOptions: unique symbol = Symbol.for("ringcache.entryOptions");
+
+interface PerEntry {
+  readonly [entryOptions]?: (index: number) => SetOptions;
+}
+
+/** Options of `setMany` for adapters, whose entries each have their own. */
+export function withEntryOptions(ofIndex: (index: number) => SetOptions): SetOptions & PerEntry {
+  return { [entryOptions]: ofIndex };
+}
+
+interface Write {
+  readonly name: string;
+  readonly key: Buffer;
+  readonly encoded: Encoded;
+  readonly put: Put;
+}
 
 /** See `Cache.getMany`. */
 export async function getMany<V>(
@@ -35,14 +61,23 @@ export async function getMany<V>(
 /** Like {@link getMany}, but doesn't count hits and misses, nor reject for failed keys. `rules` are by key. */
 export async function readMany<V, N = never>(
   scope: Scope<V>,
-  keys: Iterable<string>,
+  keys: readonly string[],
   call: CallOptions | undefined,
   rules?: ReadonlyMap<string, ReadRules<N>>,
 ): Promise<Results<V | N>> {
   const found = new Results<V | N>();
   // `inChunks` watches the signal, so the reads needn't.
   const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
-  await inChunks(keys, { signal: call?.signal }, (part) => readChunk(scope, part, found, limit, rules));
+  const admission = keys.length > admittedKeysMax ? "repeated" : undefined;
+  // The values' size is unknown until a chunk has been read.
+  let share = 1 / batchOperationsMax;
+  await inChunks(keys, { signal: call?.signal, shareOf: () => share }, async (part) => {
+    const chunk = new KeyChunk<V | N>(scope, limit);
+    const queuing: ReadRules<N> = { admission, send: chunk.queue };
+    for (const key of part) chunk.add(key, () => read(scope, key, limit, rules?.get(key) ?? queuing));
+    await chunk.end(found);
+    share = Math.min(shareOf(chunk.resultBytes / part.length), 1 / batchOperationsMax);
+  });
   return found;
 }
 
@@ -50,18 +85,45 @@ export async function readMany<V, N = never>(
 export async function setMany<V>(
   scope: Scope<V>,
   entries: Iterable<readonly [string, V]>,
-  options: SetOptions | undefined,
+  options: (SetOptions & PerEntry) | undefined,
 ): Promise<Results<true>> {
   requireIterable(entries, "setMany", '[["user:1", value]]');
   scope.put(options, "setMany");
   const all = [...entries];
   for (const entry of all) requireIterable(entry, "setMany", '[["user:1", value]]');
-  return await writeEach(scope.host, "setMany", all, options, async ([key, value]) => {
-    const encoded = scope.codec.encode(value);
-    const bytes = scope.key(key);
-    // The options are computed per entry, so that each gets its own jitter.
-    return await scope.store(bytes, encoded, scope.put(options, "setMany"), () => true as const, options);
+  const results = new Results<true>();
+  // A value is encoded only when its chunk is due, which bounds the bytes in flight.
+  const writes = function* (): Generator<Write> {
+    for (const [i, [name, value]] of all.entries()) {
+      try {
+        const encoded = scope.codec.encode(value);
+        // The options are computed per entry, so that each gets its own jitter.
+        const put = scope.put(options?.[entryOptions]?.(i) ?? options, "setMany");
+        yield { name, key: scope.key(name), encoded, put };
+      } catch (error) {
+        results.errors.set(name, error as Error);
+      }
+    }
+  };
+  const { compressAboveBytes = Number.POSITIVE_INFINITY } = scope.codec;
+  const chunking = {
+    signal: options?.signal,
+    unsent: scope.host.unsent,
+    shareOf: ({ key, encoded }: Write) => shareOf(key.length + encoded.bytes.length),
+  };
+  await inChunks(writes(), chunking, (part) => {
+    const chunk = new KeyChunk<true>(scope, options);
+    for (const { name, key, encoded, put } of part) {
+      chunk.add(name, () => {
+        if (encoded.bytes.length <= compressAboveBytes)
+          return chunk.queue(writeOperationOf(key, encoded, put), isStored);
+        chunk.flush();
+        return scope.store(key, encoded, put, isStored, options);
+      });
+    }
+    return chunk.end(results);
   });
+  return requireComplete(results, "setMany", true);
 }
 
 /** See `Cache.deleteMany`. */
@@ -72,58 +134,27 @@ export async function deleteMany(
 ): Promise<Results<boolean>> {
   requireIterable(keys, "deleteMany", '["user:1"]');
   checkCall(call, "deleteMany");
-  const all = function* (): Generator<readonly [string]> {
-    for (const key of keys) yield [key];
+  const results = new Results<boolean>();
+  const chunking = {
+    signal: call?.signal,
+    unsent: scope.host.unsent,
+    shareOf: (key: unknown) => shareOf(typeof key === "string" ? key.length : 0),
   };
-  const existed = (results: Result): boolean => isOne(removedIn(results));
-  return await scope.host.removing(call, (removal) =>
-    writeEach(scope.host, "deleteMany", all(), call, ([key]) =>
-      scope.execute(removal.requestOf(scope.deletion(key)), existed, call),
-    ),
+  await scope.host.removing(call, (removal) =>
+    inChunks(keys, chunking, (part) => {
+      const chunk = new KeyChunk<boolean>(scope, call, removal);
+      for (const key of part) chunk.add(key, () => chunk.queue(scope.deletion(key), isOne));
+      return chunk.end(results);
+    }),
   );
+  return requireComplete(results, "deleteMany", true);
 }
 
-async function writeEach<Item extends readonly [string, ...unknown[]], T>(
-  host: Host,
-  method: string,
-  items: Iterable<Item>,
-  call: CallOptions | undefined,
-  one: (item: Item) => Promise<T>,
-): Promise<Results<T>> {
-  const results = new Results<T>();
-  await inChunks(items, { signal: call?.signal, unsent: host.unsent }, async (part) => {
-    // Operations issued in the same tick reach each owner in one message.
-    const outcomes = await Promise.allSettled(part.map(async (item) => one(item)));
-    for (const [i, outcome] of outcomes.entries()) {
-      const [key] = part[i]!;
-      if (outcome.status === "fulfilled") results.set(key, outcome.value);
-      else results.errors.set(key, outcome.reason as Error);
-    }
-  });
-  return requireComplete(results, method, true);
+/** The share of a chunk that a key takes with this many bytes. */
+function shareOf(sizeBytes: number): number {
+  return Math.max(sizeBytes / chunkBytesMax, 1 / chunkKeysMax);
 }
 
-/** Resolves when all reads have finished. Only remote reads allocate a promise, and they share frames. */
-async function readChunk<V, N>(
-  scope: Scope<V>,
-  keys: readonly string[],
-  found: Results<V | N>,
-  call: CallOptions | undefined,
-  rules: ReadonlyMap<string, ReadRules<N>> | undefined,
-): Promise<void> {
-  const values = new Array<V | N | undefined>(keys.length);
-  const pending: Promise<unknown>[] = [];
-  for (const [i, key] of keys.entries()) {
-    const keep = (value: V | N | undefined): unknown => (values[i] = value);
-    const fail = (error: unknown): unknown => found.errors.set(key, error as Error);
-    try {
-      const value = read(scope, key, call, rules?.get(key));
-      if (value instanceof Promise) pending.push(value.then(keep, fail));
-      else keep(value);
-    } catch (error) {
-      fail(error);
-    }
-  }
-  await Promise.all(pending);
-  for (const [i, value] of values.entries()) if (value !== undefined) found.set(keys[i]!, value);
+function isStored(): true {
+  return true;
 }

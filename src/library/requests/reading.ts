@@ -19,6 +19,7 @@ import type { Span } from "../../storage/span.ts";
 import { isPacked } from "../encoding/codec.ts";
 import { type EntryRecord, metadataOf } from "../encoding/entry-record.ts";
 import { keySpan } from "../encoding/keys.ts";
+import type { Admission } from "../near/near-admission.ts";
 import { Detail, type Wanted } from "../near/near-entry.ts";
 import type { PendingRead } from "../near/near-tracker.ts";
 import type { CallOptions } from "../options/calls.ts";
@@ -31,16 +32,17 @@ export type Read<V> = V | undefined | Promise<V | undefined>;
 export const negative: unique symbol = Symbol("negative");
 export type Negative = typeof negative;
 
-/** How the read that precedes a load differs from a `get`. */
+/** How a read differs from a `get`. */
 export interface ReadRules<N> extends Wanted {
   /** The result for a negative entry, if the read can tell it from a missing one. */
   readonly ifNegative?: N;
-  /** The near cache keeps the value however often it changes. */
-  readonly isAlwaysAdmitted?: boolean;
+  readonly admission?: Admission | undefined;
   /** A plain read won't do, because it can't tell a negative or stale entry. */
   readonly needsMetadata?: boolean;
   /** The limits that {@link send} observes. */
   readonly limits?: CallOptions;
+  /** A miss isn't counted, because the load looks the key up again. */
+  readonly precedesLoad?: boolean;
   /** Replaces `Scope.execute`. For `tags`, see `Scope.requiredTags`. */
   send?<T>(read: Operation, decode: (result: Result) => T, tags?: readonly Buffer[]): Promise<T | undefined>;
 }
@@ -64,7 +66,7 @@ export function read<V, N = never>(
   const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.value, call ?? rules.limits) : undefined;
   if (lapsed !== undefined)
     return scope.afterRenewal(name, lapsed, (at) => read(scope, name, call, rules, at));
-  const isAdmitted = near?.admits(name, Detail.value, rules.isAlwaysAdmitted) === true;
+  const isAdmitted = near?.admits(name, Detail.value, rules.admission) === true;
   // Compressed values are transferred compressed, and decompressed in this process.
   if (
     isAdmitted ||
@@ -76,7 +78,7 @@ export function read<V, N = never>(
   ) {
     return readWithMetadata(scope, name, isAdmitted, call, rules);
   }
-  const own = call === undefined ? scope.readLocal(name, rules.send !== undefined) : notLocal;
+  const own = call === undefined ? scope.readLocal(name, rules.precedesLoad === true) : notLocal;
   if (own !== notLocal) return own;
   const request = getOf(keySpan(scope.fullKey(name)), onlyUnversioned);
   const decode = (value: Result): V | undefined =>

@@ -293,7 +293,7 @@ export class Scope<V> {
 }
 
 /** Every value is dated, which tells `clear` that it is the library's. */
-function writeOperationOf(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): Operation {
+export function writeOperationOf(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): Operation {
   if (flags === 0 && put.turn === undefined && put.if === undefined && !hasMetadata(put))
     return setOf(key, bytes, put.expiry, SetFlag.dated);
   return putOf(key, bytes, {

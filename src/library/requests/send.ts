@@ -10,7 +10,7 @@ import {
   type Result,
   wrongTypeError,
 } from "../../engine/keyspace/result.ts";
-import { changesValue, mayChange } from "../../engine/operations/execute.ts";
+import { changesValue, keyCountOf, mayChange } from "../../engine/operations/execute.ts";
 import { blockingMsOf } from "../../engine/operations/types/loads.ts";
 import type { Done } from "../../node/protocol/answers.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
@@ -40,7 +40,7 @@ export function send<T>(
       const failure = error ?? (isFailure(result) ? failureErrorOf(result) : undefined);
       if (!isDone) {
         release?.();
-        writes?.ended(failure !== undefined);
+        writes?.ended(failure !== undefined, keyCountOf(request));
       }
       isDone = true;
       if (failure !== undefined) return reject(failure);
@@ -55,7 +55,7 @@ export function send<T>(
     // This is the hot path: `keptAlive` would add promises, even to operations that complete synchronously.
     release = handle.runtime.keepAlive?.();
     if (changesValue(request)) writes = handle.writes;
-    writes?.began();
+    writes?.began(keyCountOf(request));
   });
   if (call?.signal !== undefined) answer = unlessAborted(answer, call.signal, outcomeOnceSent(request));
   if (timeoutMs === undefined) return answer;
@@ -81,7 +81,7 @@ function outcomeOnceSent(request: Request): Outcome {
   return mayChange(request) ? "unknown" : "none";
 }
 
-function failureErrorOf(result: Failure): RingcacheError {
+export function failureErrorOf(result: Failure): RingcacheError {
   if (isWrongType(result)) return wrongTypeError();
   return new RingcacheError("FIELD_INVALID", result.failure.replace(/^[A-Z]+ /, ""));
 }

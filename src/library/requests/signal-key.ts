@@ -11,7 +11,7 @@ import { Scope } from "./scope.ts";
 const ttl = "7d";
 /** Bounds how long an outage delays the exit of a short command. A write's reply doesn't wait longer for its signal either. */
 const briefly = { timeout: 1 };
-const rules = { isAlwaysAdmitted: true };
+const rules = { admission: "always" } as const;
 
 export class SignalKey {
   readonly #name: string;

@@ -64,7 +64,7 @@ export function recordSizeBytes(request: Request, trace: Buffer | undefined, ori
   return sizeBytes;
 }
 
-function operationSizeBytes({ numbers, keys, values }: Operation): number {
+export function operationSizeBytes({ numbers, keys, values }: Operation): number {
   let sizeBytes = operationHeaderBytes + 8 * numbers.length;
   for (let i = 0; i < keys.length; i++) sizeBytes += 2 + keys[i]!.length;
   for (let i = 0; i < values.length; i++) sizeBytes += 2 + values[i]!.length;

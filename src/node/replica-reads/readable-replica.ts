@@ -9,8 +9,9 @@
  */
 import { invariant } from "../../base/invariant.ts";
 import { Keyspace } from "../../engine/keyspace/keyspace.ts";
-import { Code, type Request } from "../../engine/keyspace/operation.ts";
-import { execute } from "../../engine/operations/execute.ts";
+import { atomicBatchCode, Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
+import { execute, fits } from "../../engine/operations/execute.ts";
 import { readIn } from "../../engine/operations/types/loads.ts";
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import type { Key } from "../../storage/span.ts";
@@ -131,14 +132,22 @@ export class ReadableReplica implements ReplicaReads {
     if (this.replica.reads === this) this.replica.endReads();
   }
 
-  /** Whether {@link submit} may answer a read of the key in this tick. The lease must hold at `nowMs`. */
-  mayRead(key: Key, nowMs: number): boolean {
-    const { store } = this.replica;
-    const hash = store.hash(key);
-    if (this.#isDirty(hash)) return false;
+  /** Whether {@link submit} may answer the read in this tick. The lease must hold at `nowMs`. */
+  mayRead(request: Request, nowMs: number): boolean {
     // No earlier than the owner's clock, so an entry that is alive here is alive there.
     const wallMs = Math.ceil(this.#grantedWallMs + (nowMs - this.#askedAtMs) * driftFactor) + clockMarginMs;
     this.#space.begin(wallMs, 0, false);
+    if (request.code !== atomicBatchCode) return this.#mayRead(request.keys[0]!, wallMs);
+    const { parts } = request;
+    return (
+      parts.every(({ keys }) => this.#mayRead(keys[0]!, wallMs)) && fits(request, this.replica.store, wallMs)
+    );
+  }
+
+  #mayRead(key: Key, wallMs: number): boolean {
+    const { store } = this.replica;
+    const hash = store.hash(key);
+    if (this.#isDirty(hash)) return false;
     const { access } = store;
     const ref = access.locate(hash, key);
     // A marker may have removed the entry. One that has only hidden it makes it count as expired.
@@ -161,15 +170,19 @@ export class ReadableReplica implements ReplicaReads {
 
   submit(request: Request, listener: Pick<Listener, "done">, number: number): void {
     const space = this.#space;
-    const key = request.keys[0]!;
     const { hits } = space;
     // Only the owner grants loads.
     const result = execute(space, request.code === Code.load ? readIn(request) : request);
-    const isHit = space.hits > hits || result === 1;
-    if (isHit) this.#context.hints.add(this.#partition, key.hash);
-    this.#context.partitions.readAtReplica(key, isHit, request.code === Code.load);
+    if (request.code !== atomicBatchCode) this.#count(request, space.hits > hits || result === 1);
+    else for (const [i, part] of request.parts.entries()) this.#count(part, (result as Result[])[i] !== null);
     listener.done(number, result);
     space.end();
+  }
+
+  #count({ code, keys }: Operation, isHit: boolean): void {
+    const key = keys[0]!;
+    if (isHit) this.#context.hints.add(this.#partition, key.hash);
+    this.#context.partitions.readAtReplica(key, isHit, code === Code.load);
   }
 
   /**

@@ -4,8 +4,9 @@
  */
 
 import { type Runtime, type Timer, untilNext, wakeEveryMs } from "../../base/runtime.ts";
-import { Code, type Request } from "../../engine/keyspace/operation.ts";
+import { atomicBatchCode, Code, type Request } from "../../engine/keyspace/operation.ts";
 import { selectorsOf } from "../../engine/keyspace/selectors.ts";
+import { partsOf } from "../../engine/operations/execute.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import { type Member, memberOf } from "../../ring/partition-map/partition-map.ts";
@@ -46,6 +47,7 @@ const refreshEveryMs = 3_000;
 
 /** Whether a replica can answer requests of that kind. */
 export function isReplicaRead(request: Request): boolean {
+  if (request.code === atomicBatchCode) return request.parts.every(isReplicaRead) && request.keys.length > 0;
   const code = readCodeOf(request);
   const isRead = code === Code.get || code === Code.find || code === Code.exists;
   return isRead && request.keys.length === 1;
@@ -105,7 +107,7 @@ export class ReplicaReader {
     if (!this.#readable.has(partition)) return undefined;
     const nowMs = this.#options.runtime.monotonicMs();
     const readable = this.leased(partition, nowMs);
-    return readable?.mayRead(request.keys[0]!, nowMs) === true ? readable : undefined;
+    return readable?.mayRead(request, nowMs) === true ? readable : undefined;
   }
 
   /**
@@ -115,20 +117,19 @@ export class ReplicaReader {
    */
   read(request: Request, partition: number, selectors: readonly number[], to: LateRead): void {
     const { lease, partitions, ring, runtime } = this.#options;
-    const key = request.keys[0]!;
+    const keys = partsOf(request).map(({ keys }) => keys[0]!);
+    const isSelected = (store: PartitionStore): boolean =>
+      keys.some((key) => hasSelector(store, key, selectors));
     if (ring.serves(partition)) {
       const owned = partitions.get(partition);
-      if (!owned.isClean(key) || hasSelector(owned.data.store, key, selectors)) to.refused();
+      if (!keys.every((key) => owned.isClean(key)) || isSelected(owned.data.store)) to.refused();
       else owned.submit(request, listenerOf(to), 0, runtime.wallMs());
       return;
     }
     const startMs = runtime.monotonicMs();
     const answer = (): void => {
       const readable = this.leased(partition, startMs);
-      if (
-        readable?.mayRead(key, runtime.monotonicMs()) !== true ||
-        hasSelector(readable.replica.store, key, selectors)
-      )
+      if (readable?.mayRead(request, runtime.monotonicMs()) !== true || isSelected(readable.replica.store))
         to.refused();
       else readable.submit(request, to, 0);
     };

@@ -5,7 +5,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
-import { kindOf } from "../../engine/operations/execute.ts";
+import { keyCountOf, kindOf } from "../../engine/operations/execute.ts";
 import { Kind, type OperationCounters, Path, Via } from "../../telemetry/metrics/operations.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
 import type { DeadlineExtension } from "./deadline-extension.ts";
@@ -42,6 +42,7 @@ export class ClientAnswer implements Listener {
   /** Undefined for the node's internal requests, which are not counted as client operations. */
   readonly #via: Via | undefined;
   #kind: Kind = Kind.run;
+  #keyCount = 1;
   #path: Path = Path.local;
   /** The start time on the monotonic clock. Negative if the operation isn't timed. */
   #fromMs = -1;
@@ -57,6 +58,7 @@ export class ClientAnswer implements Listener {
     const { counters, runtime, traces } = this.#context;
     const via = this.#via;
     this.#kind = kindOf(request);
+    this.#keyCount = keyCountOf(request);
     this.#path = Path.local;
     this.listener = listener;
     if (via === undefined) return this;
@@ -93,7 +95,8 @@ export class ClientAnswer implements Listener {
       this.failed(number, new RingcacheError("DISK_FULL", notSaved, { outcome: "unknown" }));
       return;
     }
-    if (this.#via === Via.library) this.#context.counters?.libraryRead(this.#kind, node !== undefined);
+    if (this.#via === Via.library)
+      this.#context.counters?.libraryRead(this.#kind, node !== undefined, this.#keyCount);
     this.#count(undefined, nowMs);
     this.span?.done(result, node);
     this.listener.done(number, result, node);
@@ -113,8 +116,8 @@ export class ClientAnswer implements Listener {
       if (error === undefined) counters.executedForPeer(this.#kind);
       return;
     }
-    if (error === undefined) counters.answered(via, this.#kind);
-    else counters.failed(via, this.#kind, error.code);
+    if (error === undefined) counters.answered(via, this.#kind, this.#keyCount);
+    else counters.failed(via, this.#kind, error.code, this.#keyCount);
     if (this.#fromMs < 0) return;
     if (this.#path !== Path.local) counters.timed(via, this.#path, this.#fromMs, nowMs);
     else if (error === undefined) counters.sampled(via, this.#fromMs);

@@ -22,6 +22,7 @@ import {
   isInScratchBuffer,
 } from "../protocol/wire.ts";
 import type { Deadlines, Pending } from "./deadlines.ts";
+import type { Ordered } from "./key-order.ts";
 import type { UnansweredWrites } from "./unanswered-writes.ts";
 
 /** How much longer than its operations a call may take: the owner answers `late` by itself. */
@@ -37,7 +38,7 @@ export interface Sendable extends wire.FrameRecord, Pending {
   readonly isWrite: boolean;
   readonly deadlineAtMs: number;
   /** The operation before it on its key, if that hasn't ended. */
-  readonly previous: Sendable | undefined;
+  readonly previous: Pick<Ordered, "isWrite" | "frame" | "chainIndex"> | undefined;
   /** The frame of its current attempt, and its index there if all operations before it on its key are in that frame. */
   frame: Frame | undefined;
   chainIndex: number | undefined;

@@ -3,9 +3,10 @@
  * Scale", CACM 2013). While that owner stays silent, further reads go to the replica first.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
+import { atomicBatchCode, Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
 import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
+import { partsOf } from "../../engine/operations/execute.ts";
 import { foundOf } from "../../engine/operations/types/entries.ts";
 import { acceptsHit, hitOf, requiredTagsOf } from "../../engine/operations/types/loads.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -68,7 +69,8 @@ export class HedgedReads {
   /** Starts watching a read. Undefined if no replica could answer it. */
   watch(operation: Hedged, nowMs: number): Hedge | undefined {
     const { request, partition } = operation;
-    const isRead = acceptsHit(request) || request.code === Code.nearFind || isReplicaRead(request);
+    const isRead =
+      acceptsHit(request) || isReplicaRead(request) || partsOf(request)[0]?.code === Code.nearFind;
     const hasReplicas = (this.#context.ring.map.assignments[partition]?.replicas.length ?? 0) > 0;
     if (!isRead || request.keys.length !== 1 || !hasReplicas || this.#context.replicas?.isOn !== true)
       return undefined;
@@ -154,7 +156,7 @@ export class Hedge implements Sendable {
   readonly sequence = 0;
   readonly previous: undefined;
   readonly trace: undefined;
-  request!: Operation;
+  request!: Request;
   /** See `SentRequest.atReplica`. */
   atReplica: readonly number[] | undefined;
   deadlineAtMs = 0;
@@ -205,7 +207,11 @@ export class Hedge implements Sendable {
   /** Ends with a call of `answered` or `notAnswered`, perhaps in this tick. */
   start(): void {
     const { ring, runtime } = this.#context;
-    this.request = plainReadOf(this.operation.request as Operation);
+    const { request } = this.operation;
+    this.request =
+      request.code === atomicBatchCode
+        ? { ...request, parts: request.parts.map(plainReadOf) }
+        : plainReadOf(request);
     this.atReplica = this.operation.passedSelectors();
     this.deadlineAtMs = runtime.monotonicMs() + ring.config.requestDeadlineMs;
     const rankOf = (id: string): number => Number(id === ring.nodeId) - Number(this.#isSilent(id));

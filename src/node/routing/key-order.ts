@@ -5,6 +5,8 @@
  * all of them, where the owner keeps the order. Reads don't wait for each other. Keys of a partition that hash to the
  * same queue wait for each other too, which only takes time.
  *
+ * An operation with several keys has a place in the queue of each, and is sent only when it is first in all.
+ *
  * A write without a key, such as a tag invalidation, concerns the whole partition. While one is unfinished, it and all
  * later operations of the partition share one queue, which waits for the others to drain.
  */
@@ -27,12 +29,51 @@ export interface Ordered {
   readonly hash: number | undefined;
   /** It waits for earlier operations. */
   readonly isBehind: boolean;
+  readonly furtherKeys?: readonly FurtherKey[] | undefined;
+  /** See `Sendable`. */
+  readonly frame?: { readonly sentAs: string } | undefined;
+  readonly chainIndex?: number | undefined;
+  /** It was sent with a later write of its key, which a replica may have by now. Only the owner keeps its result. */
+  isOvertaken?: boolean;
   /** This and the next three fields are managed by {@link PartitionOrder}. */
   isBeforeWrite: boolean;
   queue: number;
-  previous: this | undefined;
-  next: this | undefined;
+  previous: Ordered | undefined;
+  next: Ordered | undefined;
   retry(): void;
+}
+
+/** The place of an operation in the queue of a key other than its first. It is in no frame, so nothing is sent with it. */
+export class FurtherKey implements Ordered {
+  readonly operation: Ordered;
+  readonly request: Request;
+  readonly isWrite: boolean;
+  readonly hash: number;
+  isBeforeWrite = false;
+  queue = 0;
+  previous: Ordered | undefined;
+  next: Ordered | undefined;
+
+  constructor(operation: Ordered, hash: number) {
+    this.operation = operation;
+    this.request = operation.request;
+    this.isWrite = operation.isWrite;
+    this.hash = hash;
+  }
+
+  get isBehind(): boolean {
+    return this.operation.isBehind;
+  }
+
+  /** Whether it follows another place of its operation. */
+  get followsItself(): boolean {
+    const { operation, previous } = this;
+    return previous === operation || (previous instanceof FurtherKey && previous.operation === operation);
+  }
+
+  retry(): void {
+    this.operation.retry();
+  }
 }
 
 /** FNV-1a. */
@@ -47,14 +88,14 @@ export function slotHashOf(slot: number, caller: Caller): number {
   return (Math.imul(caller + 1, 0x9e3779b1) >>> 3) + slot;
 }
 
-export class PartitionOrder<T extends Ordered = Ordered> {
+export class PartitionOrder {
   /** Operations in all queues. */
   size = 0;
   /** The last operation of each queue, and how many writes the queue has. The shared queue comes last. */
-  readonly #tails: (T | undefined)[];
+  readonly #tails: (Ordered | undefined)[];
   readonly #writes: Uint32Array;
   readonly #shared: number;
-  #sharedHead: T | undefined;
+  #sharedHead: Ordered | undefined;
   #sharedSize = 0;
   #keylessWrites = 0;
   /** The number of operations in the shared queue, by hash. */
@@ -78,14 +119,14 @@ export class PartitionOrder<T extends Ordered = Ordered> {
   }
 
   /** The unfinished operations before this one that may concern its key, the latest first. */
-  *earlier(operation: T): Generator<T> {
+  *earlier(operation: Ordered): Generator<Ordered> {
     for (let one = operation.previous; one !== undefined; one = one.previous) yield one;
     if (operation.queue !== this.#shared) return;
     for (let one = this.#tails[operation.hash! % this.#shared]; one !== undefined; one = one.previous)
       yield one;
   }
 
-  add(operation: T): void {
+  add(operation: Ordered): void {
     this.size++;
     if (operation.hash === undefined) this.#keylessWrites++;
     if (this.#keylessWrites === 0) this.#append(operation, operation.hash! % this.#shared);
@@ -94,22 +135,26 @@ export class PartitionOrder<T extends Ordered = Ordered> {
       this.#sharedHead ??= operation;
       this.#countShared(operation, 1);
     }
+    if (operation.furtherKeys !== undefined) for (const one of operation.furtherKeys) this.add(one);
   }
 
   /** Whether every operation before it has ended. */
-  isFirst(operation: T): boolean {
+  isFirst(operation: Ordered): boolean {
+    const { previous, queue, furtherKeys } = operation;
+    if (previous !== undefined || (queue === this.#shared && this.size !== this.#sharedSize)) return false;
+    return furtherKeys === undefined || furtherKeys.every((one) => one.followsItself || this.isFirst(one));
+  }
+
+  /** Whether a queue of the operation has a write, so that it must not overtake earlier operations. */
+  hasWrites(operation: Ordered): boolean {
     return (
-      operation.previous === undefined && (operation.queue !== this.#shared || this.size === this.#sharedSize)
+      this.#writes[operation.queue] !== 0 ||
+      operation.furtherKeys?.some((one) => this.hasWrites(one)) === true
     );
   }
 
-  /** Whether the operation's queue has a write, so that it must not overtake earlier operations. */
-  hasWrites(operation: T): boolean {
-    return this.#writes[operation.queue] !== 0;
-  }
-
   /** Called when the operation has ended, or has been executed on this node. */
-  remove(operation: T): void {
+  remove(operation: Ordered): void {
     const { previous, next, queue } = operation;
     if (previous !== undefined) previous.next = next;
     if (next === undefined) this.#tails[queue] = previous;
@@ -122,9 +167,10 @@ export class PartitionOrder<T extends Ordered = Ordered> {
     if (operation === this.#sharedHead) this.#sharedHead = next;
     if (operation.hash === undefined && --this.#keylessWrites === 0) this.#unshare();
     else wake(queue !== this.#shared && this.size === this.#sharedSize ? this.#sharedHead : next);
+    if (operation.furtherKeys !== undefined) for (const one of operation.furtherKeys) this.remove(one);
   }
 
-  #countShared({ hash }: T, change: 1 | -1): void {
+  #countShared({ hash }: Ordered, change: 1 | -1): void {
     this.#sharedSize += change;
     if (hash === undefined) return;
     const count = (this.#sharedKeys.get(hash) ?? 0) + change;
@@ -132,7 +178,7 @@ export class PartitionOrder<T extends Ordered = Ordered> {
     else this.#sharedKeys.set(hash, count);
   }
 
-  #append(operation: T, queue: number): void {
+  #append(operation: Ordered, queue: number): void {
     const previous = this.#tails[queue];
     if (previous !== undefined) previous.next = operation;
     operation.queue = queue;

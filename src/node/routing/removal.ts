@@ -56,20 +56,22 @@ export class Removal {
   }
 
   /**
-   * The request that opens the window and executes `part`: a delete in one partition, or an invalidation, which is for
+   * The request that opens the window and executes `parts`: deletes in one partition, or an invalidation, which is for
    * {@link everyPartition}.
    */
-  requestOf(part: Operation): Request {
-    const { keys } = part;
+  requestOf(...parts: Operation[]): Request {
+    const { keys } = parts[0]!;
     const key = keys[0];
     this.#renewForMs = this.#deadlineMs;
     this.#renewal ??= this.#scheduleRenewal();
-    if (this.#id === sharedWindowId && key !== undefined)
-      return operation(Code.delete, keys, { deadlineMs: this.#deadlineMs });
+    if (this.#id === sharedWindowId && key !== undefined) {
+      const opening = operation(Code.delete, keys, { deadlineMs: this.#deadlineMs });
+      return parts.length === 1 ? opening : atomicBatchOf(parts.with(0, opening));
+    }
     if (key === undefined || this.#slots?.size === slotsMax) this.#slots = undefined;
     else this.#slots?.add(slotOf(key.buffer));
-    const parts = [this.#opening(selectorsIn(part)), part];
-    return atomicBatchOf(parts, key === undefined ? everyPartition : undefined);
+    const all = [this.#opening(parts.flatMap(selectorsIn)), ...parts];
+    return atomicBatchOf(all, key === undefined ? everyPartition : undefined);
   }
 
   /** Closes the window, without waiting. Call it when all requests have been answered, or the call has failed. */

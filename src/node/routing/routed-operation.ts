@@ -16,7 +16,7 @@ import { AnswerCode, requestSizeBytes, resultOf, type WriteAnswer } from "../pro
 import type { Answer } from "./client-answer.ts";
 import { callGraceMs, type Frame, type Sendable } from "./frame.ts";
 import type { Hedge, Hedged } from "./hedged-reads.ts";
-import { type Ordered, type PartitionOrder, wake } from "./key-order.ts";
+import { FurtherKey, type Ordered, type PartitionOrder, wake } from "./key-order.ts";
 import type { RoutingContext } from "./routing-context.ts";
 import { UnwantedLoad } from "./unwanted-load.ts";
 import type { Waiter } from "./waiting-room.ts";
@@ -46,14 +46,16 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
   readonly partition: number;
   readonly isWrite: boolean;
   readonly hash: number | undefined;
+  readonly furtherKeys: readonly FurtherKey[] | undefined;
   isReserved = false;
   sequence = 0;
   frame: Frame | undefined;
   chainIndex: number | undefined;
   isBeforeWrite = false;
   queue = 0;
-  previous: this | undefined;
-  next: this | undefined;
+  previous: Ordered | undefined;
+  next: Ordered | undefined;
+  isOvertaken = false;
   place = 0;
   readonly #router: RoutingContext;
   #client: Answer;
@@ -63,8 +65,6 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
   #mayReadReplica: boolean;
   /** Undefined unless a replica may answer in place of a late owner. */
   #hedge: Hedge | undefined;
-  /** It was sent with a later write of its key, which a replica may have by now. Only the owner keeps its result. */
-  #isOvertaken = false;
   #wasFramed = false;
   #state: State = "new";
   /** The owner has asked for a message of its own. */
@@ -90,11 +90,13 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
     order: PartitionOrder | undefined,
     hash: number | undefined,
     mayReadReplica: boolean,
+    furtherHashes?: readonly number[],
   ) {
     this.request = request;
     this.partition = partition;
     this.isWrite = mayChange(request);
     this.hash = hash;
+    this.furtherKeys = furtherHashes?.map((further) => new FurtherKey(this, further));
     this.#router = router;
     this.#client = client;
     this.#number = number;
@@ -154,6 +156,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
   }
 
   passedSelectors(): readonly number[] | undefined {
+    if (this.furtherKeys !== undefined) return this.#order!.hasWrites(this) ? undefined : [];
     const selectors = new Set<number | undefined>();
     let count = 0;
     for (const { hash, isWrite, request } of this.#order!.earlier(this)) {
@@ -161,12 +164,12 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
       if (hash === undefined) for (const selector of selectorsIn(request)) selectors.add(selector);
     }
     const isUnknown = selectors.has(undefined) || selectors.size > passedMax;
-    return isUnknown || this.#isOvertaken ? undefined : ([...selectors] as number[]);
+    return isUnknown || this.isOvertaken ? undefined : ([...selectors] as number[]);
   }
 
   answered(result: Result, node: string | undefined): void {
     const client = this.#client;
-    if (this.#isOvertaken) this.notAnswered();
+    if (this.isOvertaken) this.notAnswered();
     else if (this.request.code === Code.load && this.#wasFramed) {
       // The load goes on without its caller.
       this.#client = new UnwantedLoad(this.#router, this.request);
@@ -194,8 +197,8 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
     const recordBytes = this.#isAlone
       ? recordBytesMax + 1
       : recordSizeBytes(this.request, this.trace, this.#unansweredAs);
-    const isChained =
-      isFirst || (previous?.chainIndex !== undefined && previous.frame === lane?.frameFor(recordBytes));
+    const mayFollow = previous?.chainIndex !== undefined && this.furtherKeys === undefined;
+    const isChained = isFirst || (mayFollow && previous.frame === lane?.frameFor(recordBytes));
     if (lane?.isSilent === true && this.#asksReplica()) return;
     if (!isChained && this.#order!.hasWrites(this)) this.#fallBehind();
     else if (ring.map.epoch < this.#epoch) this.#wait();
@@ -226,8 +229,8 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
   #overtake(): void {
     for (let one = this.previous; one !== undefined; one = one.previous) {
       if (this.hash !== undefined && one.hash !== this.hash) continue;
-      if (one.#isOvertaken && one.hash === this.hash) return;
-      one.#isOvertaken = true;
+      if (one.isOvertaken && one.hash === this.hash) return;
+      one.isOvertaken = true;
     }
   }
 

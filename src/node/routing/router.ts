@@ -9,7 +9,7 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { atomicBatchCode, everyPartition, type Request } from "../../engine/keyspace/operation.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
-import { mayChange } from "../../engine/operations/execute.ts";
+import { furtherKeysOf, mayChange } from "../../engine/operations/execute.ts";
 import { mayBlock } from "../../engine/operations/types/loads.ts";
 import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
@@ -134,7 +134,11 @@ export class Router implements InvalidationContext {
     const isLibrary = caller === libraryCaller;
     const mayReadReplica = isLibrary && isReplicaRead(request);
     const mayBeLocal = owned !== undefined || mayReadReplica;
-    const isFirst = mayBeLocal && !(isOrdered && this.hasEarlier(partition, key, caller));
+    const further = isLibrary && isOrdered ? furtherHashesOf(request) : undefined;
+    const isFirst =
+      mayBeLocal &&
+      !(isOrdered && this.hasEarlier(partition, key, caller)) &&
+      further?.some((hash) => this.hasEarlier(partition, hash)) !== true;
     if (owned !== undefined && isFirst && !owned.locks.blocks(request)) {
       owned.submit(request, client, number, this.runtime.wallMs());
       return;
@@ -156,6 +160,7 @@ export class Router implements InvalidationContext {
       order,
       hash,
       mayReadReplica,
+      further,
     );
     if (isLibrary && isOrdered) operation.hedge();
     operation.retry();
@@ -237,4 +242,10 @@ export class Router implements InvalidationContext {
       this.#lanes.get(memberOf(map, owner)?.incarnation ?? ""),
     );
   }
+}
+
+/** Undefined if the library's request has a single key. */
+function furtherHashesOf(request: Request): readonly number[] | undefined {
+  const keys = furtherKeysOf(request);
+  return keys.length === 0 ? undefined : keys.map((key) => hashOf(key, libraryCaller));
 }

@@ -86,20 +86,20 @@ export class OperationCounters {
     return true;
   }
 
-  answered(via: Via, kind: number): void {
-    this.#counts[(via << 6) | (kind << 3)]!++;
+  answered(via: Via, kind: number, count = 1): void {
+    this.#counts[(via << 6) | (kind << 3)]! += count;
   }
 
   /** Counts an answered operation of the library, if it is a read. */
-  libraryRead(kind: number, isRemote: boolean): void {
+  libraryRead(kind: number, isRemote: boolean, count = 1): void {
     if (kind !== Kind.get && kind !== Kind.has) return;
-    if (isRemote) this.remoteReads++;
-    else this.localReads++;
+    if (isRemote) this.remoteReads += count;
+    else this.localReads += count;
   }
 
-  failed(via: Via, kind: number, code: string): void {
+  failed(via: Via, kind: number, code: string, count = 1): void {
     const outcome = codes.indexOf(code);
-    this.#counts[(via << 6) | (kind << 3) | (outcome > 0 ? outcome : outcomes.length - 1)]!++;
+    this.#counts[(via << 6) | (kind << 3) | (outcome > 0 ? outcome : outcomes.length - 1)]! += count;
   }
 
   /**

@@ -2,7 +2,7 @@
 import { type Runtime, settledWithin } from "../../../base/runtime.ts";
 import type { Request } from "../../../engine/keyspace/operation.ts";
 import { selectorsOf } from "../../../engine/keyspace/selectors.ts";
-import { changesValue } from "../../../engine/operations/execute.ts";
+import { changesValue, furtherKeysOf } from "../../../engine/operations/execute.ts";
 import { hashInPlace } from "../../../node/near/near-wire.ts";
 import { hitReportEveryMs, sharedRenewalMs } from "../../../node/protocol/leases.ts";
 import { hashOf, libraryCaller } from "../../../node/routing/key-order.ts";
@@ -15,7 +15,7 @@ import { type Stamp, stampMsMax } from "../shared/validity-layout.ts";
 import type { ValidityTable } from "./validity-table.ts";
 
 /** The number of hash slots for pending writes. A write suspends the entries of all keys in its slot. */
-const writeSlots = 4_096;
+const writeSlots = 65_536;
 /** Covers a thread that hangs or is being replaced. The reads then take the ordinary path, which has a deadline. */
 const renewalWaitMsMax = 2_000;
 const hitsPerReportMax = 65_536;
@@ -26,7 +26,8 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
   /** Undefined while there is no node, or the cluster doesn't support this near cache. */
   table: ValidityTable | undefined;
   reused = 0;
-  /** The number of unanswered writes, by slot. */
+  /** The number of unanswered writes, in total and by slot. */
+  writeCount = 0;
   readonly writes: Uint32Array = new Uint32Array(writeSlots);
   readonly pending: PendingInvalidations = new PendingInvalidations();
   readonly #runtime: Runtime;
@@ -87,7 +88,13 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
   countRequest(request: Request, change: 1 | -1): void {
     if (!changesValue(request)) return;
     if (request.keys.length === 0) this.pending.count(request, change);
-    else this.writes[writeSlotOf(request.keys[0]!)]! += change;
+    else this.#countWrite(request.keys[0]!, change);
+    for (const key of furtherKeysOf(request)) this.#countWrite(key, change);
+  }
+
+  #countWrite(key: Span, change: 1 | -1): void {
+    this.writeCount += change;
+    this.writes[writeSlotOf(key)]! += change;
   }
 
   /** Reads share a recent renewal, whose lease will reach beyond their start. */
@@ -154,8 +161,8 @@ class StampedValidity implements Validity {
 
   stateAt(nowMs: number): EntryState {
     if (nowMs >= this.#endsAtMs) return EntryState.dropped;
-    const { pending, writes } = this.#tracker;
-    const hasPendingWrite = writes[this.#slot]! > 0 || pending.mayAffect(this.selectors);
+    const { pending, writeCount, writes } = this.#tracker;
+    const hasPendingWrite = (writeCount > 0 && writes[this.#slot]! > 0) || pending.mayAffect(this.selectors);
     if (hasPendingWrite) return EntryState.suspended;
     return this.#table.stateOf(
       this.#bucket,

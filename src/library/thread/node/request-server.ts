@@ -2,7 +2,7 @@
 import { RingcacheError } from "../../../base/errors.ts";
 import { InFlight } from "../../../base/in-flight.ts";
 import type { Runtime } from "../../../base/runtime.ts";
-import { Code, type Operation, type Request } from "../../../engine/keyspace/operation.ts";
+import { atomicBatchCode, Code, type Operation, type Request } from "../../../engine/keyspace/operation.ts";
 import type { Result } from "../../../engine/keyspace/result.ts";
 import { changesValue } from "../../../engine/operations/execute.ts";
 import { withStamp } from "../../../engine/operations/types/entries.ts";
@@ -128,25 +128,34 @@ export class RequestServer {
         context: trace,
         ended: (span) => this.post({ type: "clientSpan", id, span }),
       };
-    const isNear = request.code === Code.nearFind || (request.code === Code.load && hasReader(request));
+    const { code } = request.code === atomicBatchCode ? request.parts[0]! : request;
+    const isNear = code === Code.nearFind || (request.code === Code.load && hasReader(request));
     const [tracked, stamped] = isNear ? this.#track(request, done) : [request, done];
     this.#handle.execute(tracked, stamped, deadlineMs);
   }
 
   /** Names this node's session with the key's owner in the request, or makes it a plain one if there is no session. */
-  #track(request: Operation, done: Done): readonly [Request, Done] {
+  #track(request: Request, done: Done): readonly [Request, Done] {
     const near = this.#near;
-    const isLoad = request.code === Code.load;
     const partition = near?.reader.partitionOf(request.keys[0]!.buffer) ?? 0;
     const source = near?.reader.sourceOf(partition);
-    if (near === undefined || source === undefined)
-      return [isLoad ? withReader(request) : { ...request, code: Code.find, numbers: [] }, done];
+    const tracked =
+      request.code === atomicBatchCode
+        ? { ...request, parts: request.parts.map((part) => withSession(part, source?.session)) }
+        : withSession(request, source?.session);
+    if (near === undefined || source === undefined) return [tracked, done];
     const requestedAt = near.reader.now;
     const stamp = (found: Result): Result =>
       withStamp(found, (bucket) => near.publisher.stampOf({ source, partition, bucket, requestedAt }));
-    return [
-      isLoad ? withReader(request, source.session) : { ...request, numbers: [source.session] },
-      (error, result, node) => done(error, isLoad ? withFound(result, stamp) : stamp(result), node),
-    ];
+    const stampAll = (result: Result): Result => {
+      if (request.code === atomicBatchCode) return (result as readonly Result[] | null)?.map(stamp) ?? null;
+      return request.code === Code.load ? withFound(result, stamp) : stamp(result);
+    };
+    return [tracked, (error, result, node) => done(error, stampAll(result), node)];
   }
+}
+
+function withSession(read: Operation, session: number | undefined): Operation {
+  if (read.code === Code.load) return withReader(read, session);
+  return session === undefined ? { ...read, code: Code.find, numbers: [] } : { ...read, numbers: [session] };
 }
