@@ -23,6 +23,18 @@ export function globOf(pattern: Buffer): (key: Buffer) => boolean {
   return (key) => matches(parts, key);
 }
 
+/** The bytes with which every match begins. */
+export function literalPrefixOf(pattern: Buffer): Buffer {
+  const prefix: number[] = [];
+  for (let at = 0; at < pattern.length && pattern[at] !== star;) {
+    const { bytes, next } = placeAt(pattern, at);
+    if (bytes.length !== 1) break;
+    prefix.push(bytes[0]!);
+    at = next;
+  }
+  return Buffer.from(prefix);
+}
+
 /** The approximate number of steps needed to match `keyBytes` of keys against the pattern. */
 export function globWork(pattern: Buffer, keyBytes: number): number {
   return keyBytes * (1 + (pattern.length >> 5));

@@ -28,14 +28,14 @@ export interface EntryChange {
   readonly key: string;
 }
 
-/** Entries with this tag were removed, or marked stale if the mode is `expire`. Emitted once per partition. */
+/** Entries with this tag were removed, or marked stale if the mode is `expire`. Emitted once per partition that had one. */
 export interface TagChange {
   readonly type: "invalidate";
   readonly tag: string;
   readonly mode: "delete" | "expire";
 }
 
-/** Entries with this key prefix were removed; an empty prefix means all entries. Emitted once per partition. */
+/** Entries with this key prefix were removed; an empty prefix means all entries. Emitted at most once per partition. */
 export interface ClearChange {
   readonly type: "clear";
   readonly prefix: string;

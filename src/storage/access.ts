@@ -369,7 +369,7 @@ export class Access {
     if (queue === Queue.exempt) entries.exemptions.add(added);
     const isFragment = (flags & Flag.fragment) !== 0;
     entries.countIn(databaseOf(key.bytes, key.from, key.to), 1, expiresAtMs === 0 || isFragment ? 0 : 1);
-    entries.namespaces.count(key, 1);
+    entries.namespaces.count(key, hash, 1);
     if (flags === 0) return;
     entries.withFlags++;
     entries.tags.count(added, hash, 1);

@@ -5,12 +5,12 @@ import { Exemptions, type ExemptKeys } from "./exemptions.ts";
 import { Flag } from "./extension.ts";
 import { type HashSeed, hashOf } from "./hash.ts";
 import { Invalidations } from "./invalidations.ts";
-import { KeyIndex } from "./key-index.ts";
+import { type EntryFilter, KeyIndex } from "./key-index.ts";
 import type { StoreMemory } from "./memory.ts";
-import { NamespaceFilter } from "./namespace-filter.ts";
+import { NamespaceFilter, rangeOf } from "./namespace-filter.ts";
 import { flagsAt, headerBytesOf, keyLengthAt, Mark } from "./record.ts";
 import { type LogQueue, type Segment, Segments } from "./segments.ts";
-import { Span } from "./span.ts";
+import { Span, spanEquals } from "./span.ts";
 import { TagIndex } from "./tag-index.ts";
 
 /** Shared by all stores, because a span keeps its last segment alive. */
@@ -61,6 +61,17 @@ export class Entries {
   databaseAt(ref: number): number {
     const { bytes, from, to } = this.#keyAt(ref);
     return databaseOf(bytes, from, to);
+  }
+
+  /** Tests the keys of an index range for a prefix. Undefined if none has it. */
+  prefixFilter(prefix: Span): EntryFilter | undefined {
+    const ranges = this.namespaces.rangesOf(prefix);
+    if (ranges === 0) return undefined;
+    return (hash, ref) => {
+      if ((ranges & rangeOf(hash)) === 0) return false;
+      const { bytes, from, length } = this.#keyAt(ref);
+      return length >= prefix.length && spanEquals(prefix, bytes, from, from + prefix.length);
+    };
   }
 
   /** Adjusts the numbers of keys, and of keys with an expiry. */
@@ -133,7 +144,7 @@ export class Entries {
     const key = this.#keyAt(ref);
     const withTtl = (marks & Mark.expires) === 0 || isFragment ? 0 : change;
     this.countIn(databaseOf(key.bytes, key.from, key.to), change, withTtl);
-    this.namespaces.count(key, change);
+    this.namespaces.count(key, hash, change);
     if (!hasFlags) return;
     this.withFlags += change;
     this.tags.count(ref, hash, change);

@@ -25,6 +25,11 @@ export interface Page {
   readonly depth: number;
 }
 
+export type EntryFilter = (hash: number, ref: number) => boolean;
+
+/** Filtering this many entries takes as long as returning one. */
+const filteredPerEntry = 32;
+
 let lastGeneration = 0;
 
 export class KeyIndex {
@@ -166,12 +171,14 @@ export class KeyIndex {
    * Appends up to `limit` hashes and references to `out` in unsigned hash order, starting at `cursor`.
    * Entries with equal hashes are never split. Returns the next cursor, or {@link cursorEnd} at the end. The
    * order depends only on hashes, so insertions and removals between calls don't disturb it.
+   * With a filter, it may return before `out` is full.
    */
-  range(cursor: number, limit: number, out: { hash: number[]; ref: number[] }): number {
+  range(cursor: number, limit: number, out: { hash: number[]; ref: number[] }, filter?: EntryFilter): number {
     let from = cursor;
-    while (from < cursorEnd && out.ref.length < limit) {
+    for (let seen = 0; from < cursorEnd && out.ref.length < limit && seen < limit * filteredPerEntry;) {
       const page = this.#pages[(from >>> 1) >>> (31 - this.#depth)]!;
-      const found = entriesFrom(page, from, limit - out.ref.length);
+      const found = entriesFrom(page, from, limit - out.ref.length, filter);
+      if (filter !== undefined) seen += page.count;
       const span = 2 ** (32 - page.depth);
       from = found.isEnd ? Math.floor(from / span) * span + span : from;
       for (let i = 0; i < found.count; i++) {
@@ -309,11 +316,17 @@ let sorted = new Float64Array(slotsMax);
  * `limit`, or all of them, in which case `isEnd` is set. The page is nearly sorted, so insertion sort is
  * fast. It can stop at an empty slot, because only higher hashes follow.
  */
-function entriesFrom(page: Page, cursor: number, limit: number): { count: number; isEnd: boolean } {
+function entriesFrom(
+  page: Page,
+  cursor: number,
+  limit: number,
+  filter: EntryFilter | undefined,
+): { count: number; isEnd: boolean } {
   const { table, slots } = page;
   if (sorted.length < slots) sorted = new Float64Array(slots);
   let count = 0;
   const add = (hash: number, slot: number): void => {
+    if (filter !== undefined && !filter(hash, table[slot * 2 + 1]!)) return;
     const one = (hash >>> 0) * slotsFactor + slot;
     let at = count++;
     for (; at > 0 && sorted[at - 1]! > one; at--) sorted[at] = sorted[at - 1]!;

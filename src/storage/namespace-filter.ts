@@ -1,6 +1,7 @@
 /**
  * Tells whether a store may have keys in a namespace, which is any key prefix that ends with a colon. It is a counting Bloom
- * filter with one hash function, so its size is fixed, and a store with very many namespaces seems to have all.
+ * filter with one hash function, so its size is fixed, and a store with very many namespaces seems to have all. It also
+ * records in which of 32 ranges of key hashes a namespace has had keys since it was last empty, so that a scan can skip the others.
  */
 import type { Span } from "./span.ts";
 
@@ -11,30 +12,42 @@ const bucketBits = 8;
 export class NamespaceFilter {
   /** The number of keys by the hash of each of their namespaces. Allocated for the first such key. */
   #counts: Uint32Array | undefined;
+  #ranges: Int32Array | undefined;
 
   /** Call it with 1 when a key is added, and with -1 when it is removed. */
-  count({ bytes, from, to }: Span, change: 1 | -1): void {
+  count({ bytes, from, to }: Span, keyHash: number, change: 1 | -1): void {
     const end = Math.min(to, from + prefixBytesMax);
     for (let at = from, hash = 0; at < end; at++) {
       hash = mix(hash, bytes[at]!);
       if (bytes[at] !== separator) continue;
       this.#counts ??= new Uint32Array(2 ** bucketBits);
-      this.#counts[bucketOf(hash)]! += change;
+      this.#ranges ??= new Int32Array(2 ** bucketBits);
+      const bucket = bucketOf(hash);
+      this.#counts[bucket]! += change;
+      this.#ranges[bucket] = this.#counts[bucket] === 0 ? 0 : this.#ranges[bucket]! | rangeOf(keyHash);
     }
   }
 
-  /** False only if no key has the prefix. True for any prefix that isn't a namespace. */
-  mayHave({ bytes, from, to }: Span): boolean {
-    if (to === from || to - from > prefixBytesMax || bytes[to - 1] !== separator) return true;
-    if (this.#counts === undefined) return false;
-    let hash = 0;
-    for (let at = from; at < to; at++) hash = mix(hash, bytes[at]!);
-    return this.#counts[bucketOf(hash)] !== 0;
+  /** A bit for each range that may have keys with the prefix. It is 0 only if there are none. */
+  rangesOf({ bytes, from, to }: Span): number {
+    const end = Math.min(to, from + prefixBytesMax);
+    let ranges = -1;
+    for (let at = from, hash = 0; at < end; at++) {
+      hash = mix(hash, bytes[at]!);
+      if (bytes[at] === separator) ranges &= this.#ranges?.[bucketOf(hash)] ?? 0;
+    }
+    return ranges;
   }
 
   clear(): void {
     this.#counts = undefined;
+    this.#ranges = undefined;
   }
+}
+
+/** The bit of a key's range. */
+export function rangeOf(keyHash: number): number {
+  return 1 << (keyHash >>> 27);
 }
 
 function mix(hash: number, byte: number): number {

@@ -374,7 +374,7 @@ export class PartitionStore {
    * Calls `visit` with about `limit` entries starting at the cursor (0 to start), skipping expired entries
    * and fragments. Returns the next cursor, or {@link cursorEnd} at the end. Keys and values are views, valid
    * during the call. If `visit` returns false, the scan stops before the next distinct hash. `database`
-   * restricts it to one database.
+   * restricts it to one database, and `prefix` to the stored keys that begin with it.
    *
    * An entry that exists throughout the scan is visited exactly once, despite concurrent changes, even if the
    * scan continues in another store with the same seed.
@@ -385,10 +385,13 @@ export class PartitionStore {
     nowMs: number,
     visit: (key: Buffer, entry: PlacedEntry) => unknown,
     database?: number,
+    prefix?: Span,
   ): number {
     const { index, segments } = this.#entries;
+    const filter = prefix && this.#entries.prefixFilter(prefix);
+    if (prefix !== undefined && filter === undefined) return cursorEnd;
     const found = { hash: [] as number[], ref: [] as number[] };
-    const next = index.range(cursor, limit, found);
+    const next = index.range(cursor, limit, found, filter);
     let shouldContinue = true;
     for (const [i, ref] of found.ref.entries()) {
       if (!shouldContinue && found.hash[i] !== found.hash[i - 1]) return found.hash[i]!;
@@ -450,7 +453,7 @@ export class PartitionStore {
 
   /** False only if no key has the prefix, not even that of an expired or invalidated entry. */
   mayHavePrefix(prefix: Span): boolean {
-    return this.size > 0 && this.#entries.namespaces.mayHave(prefix);
+    return this.size > 0 && this.#entries.namespaces.rangesOf(prefix) !== 0;
   }
 
   /** Views of the tags of the key's entry. */

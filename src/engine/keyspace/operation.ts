@@ -291,6 +291,9 @@ export function ofKey(code: PlainCode, key: Uint8Array): Operation {
 /** The flag of `get` with which an entry that has a schema version is missing. 0.9.0 ignores it. */
 export const onlyUnversioned = 1;
 
+/** The flag of `scan` that leaves out locks. 0.9.0 ignores it. */
+export const hidesLocks = 1;
+
 export function getOf(key: Key, flags = 0): Operation {
   return { code: Code.get, keys: [key], values: noSpans, numbers: noNumbers, flags };
 }

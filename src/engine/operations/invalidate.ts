@@ -56,14 +56,11 @@ export function partitionsIn({ values }: Operation): number[] {
 
 /** False if the invalidation would change no entry and tell no watcher. It may still void a load. */
 export function mayMatch(store: PartitionStore, isWatched: boolean, { values, flags }: Operation): boolean {
-  if (!clearKinds.includes(flags)) {
-    if (store.sizeWithFlags === 0) return false;
-    return isWatched || values.some((tag) => store.mayHaveTag(tag));
-  }
-  if (isWatched) return store.size > 0 || values.length > At.invalidate.isReported;
-  return flags === Invalidation.clearDatabase
-    ? store.size > 0
-    : store.mayHavePrefix(values[At.invalidate.name]!);
+  if (!clearKinds.includes(flags))
+    return store.sizeWithFlags > 0 && values.some((tag) => store.mayHaveTag(tag));
+  const name = values[At.invalidate.name]!;
+  if (flags !== Invalidation.clearDatabase && name.length > 0) return store.mayHavePrefix(name);
+  return store.size > 0 || (isWatched && values.length > At.invalidate.isReported);
 }
 
 /** Flags: an {@link Invalidation}. */
@@ -93,11 +90,12 @@ export const invalidateTags: Execute = (space, { values, flags }) => {
   if (space.store.sizeWithFlags === 0 && space.loads.isEmpty) return 0;
   for (const { buffer: tag } of values) {
     space.loads.invalidated(tag);
-    // Watchers learn of the tag from its marker.
-    const keys = space.isWatched ? undefined : space.store.keysWithTag(tag);
+    const keys = space.store.keysWithTag(tag);
     if (keys?.length === 0) continue;
+    if (space.isWatched && keys?.every((key) => isUnaffected(space, key, flags)) === true) continue;
     const isFull = space.changes >= changesMax || space.addedBytes >= changedBytesMax;
-    if (keys === undefined || isFull) space.invalidate(flags, tag);
+    // Watchers learn of the tag from its marker.
+    if (keys === undefined || isFull || space.isWatched) space.invalidate(flags, tag);
     else for (const key of keys) invalidateKey(space, key, flags);
   }
   return space.changes > 0 ? 1 : 0;
@@ -105,6 +103,11 @@ export const invalidateTags: Execute = (space, { values, flags }) => {
 
 function isTag({ length }: Span): boolean {
   return length > 0 && length <= tagBytesMax;
+}
+
+function isUnaffected(space: Keyspace, key: Key, kind: Invalidation): boolean {
+  const entry = space.peekAny(key);
+  return entry === undefined || (kind === Invalidation.expireTag && entry.isStale);
 }
 
 function invalidateKey(space: Keyspace, key: Key, kind: Invalidation): void {

@@ -129,6 +129,21 @@ function entryHeaders({ etag, ttlMs, node }: EntryMetadata): Record<string, stri
   };
 }
 
+function valueHeaders(sizeBytes: number, entry: EntryMetadata): Record<string, string | number> {
+  return {
+    "Content-Type": "application/octet-stream",
+    "Content-Length": sizeBytes,
+    ...noSniff,
+    ...entryHeaders(entry),
+  };
+}
+
+/** The response to HEAD. */
+export function sendValueHeaders(res: HttpResponse, sizeBytes: number, entry: EntryMetadata): void {
+  res.writeHead(200, valueHeaders(sizeBytes, entry));
+  res.end();
+}
+
 export function sendNotModified(res: HttpResponse, entry: EntryMetadata): void {
   res.writeHead(304, entryHeaders(entry));
   res.end();
@@ -141,12 +156,7 @@ export function sendValue(
   value: Buffer,
   entry: EntryMetadata,
 ): void {
-  const headers = {
-    "Content-Type": "application/octet-stream",
-    "Content-Length": value.length,
-    ...noSniff,
-    ...entryHeaders(entry),
-  };
+  const headers = valueHeaders(value.length, entry);
   if (value.length > chunkSizeBytesMax) {
     sendChunks(context, res, value, headers, byteChunks);
     return;

@@ -7,10 +7,18 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
 import { valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
-import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../../engine/keyspace/operation.ts";
+import {
+  atomicBatchOf,
+  Code,
+  type Operation,
+  ofKey,
+  operation,
+  setOf,
+} from "../../engine/keyspace/operation.ts";
 import { isFailure, type Result, wrongTypeError } from "../../engine/keyspace/result.ts";
 import { hasMetadata, type Put, putOf } from "../../engine/operations/types/entries.ts";
 import type { CacheService } from "../../node/cache-service.ts";
+import { Type } from "../../storage/extension.ts";
 import type { Span } from "../../storage/span.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import type { Role } from "../../users/role.ts";
@@ -28,7 +36,13 @@ import {
 } from "../connection/preconditions.ts";
 import { sendDeleted, sendError, sendNotAllowed, sendStored } from "../connection/reply.ts";
 import { entryOptionsOf, keyOfPath, newSetBody, type SetRequest, setOfBody } from "../connection/request.ts";
-import { sendNotModified, sendText, sendValue, type ValueContext } from "../connection/value-reply.ts";
+import {
+  sendNotModified,
+  sendText,
+  sendValue,
+  sendValueHeaders,
+  type ValueContext,
+} from "../connection/value-reply.ts";
 import { BoundedBytes } from "../json/bounded-bytes.ts";
 import { readValue } from "./read-value.ts";
 import { writeVersioned } from "./versioned-write.ts";
@@ -119,22 +133,33 @@ export function handleEntry(
   }
 }
 
-function getBytes(context: EntryContext, res: HttpResponse, key: Buffer): void {
+/** Reads only the metadata if the response may have no body. */
+function getBytes(context: EntryContext, res: HttpResponse, key: Buffer, mayOmitValue = true): void {
   res.caller.requireKeyAccess(key);
   const preconditions = preconditionsOf(res.req);
-  const read = atomicBatchOf([ofKey(Code.version, key), ofKey(Code.get, key), ofKey(Code.expiry, key)]);
+  const isHead = res.req.method === "HEAD";
+  const omitsValue = mayOmitValue && (isHead || preconditions.ifNoneMatch !== undefined);
+  // A description doesn't count as a use of the entry.
+  const parts = omitsValue
+    ? [operation(Code.describe, [key], { valueBytes: 0 }), ofKey(Code.exists, key)]
+    : [ofKey(Code.get, key)];
+  const read = atomicBatchOf([ofKey(Code.version, key), ...parts, ofKey(Code.expiry, key)]);
   readValue(context.service, res, { ...read, kind: Kind.get }, (error, results, node) => {
     try {
       if (error !== undefined) throw error;
-      const [version, value, ttlMs] = results as readonly [Result, Result, number];
-      if (isFailure(value)) throw wrongTypeError();
+      const [version, found, ...rest] = results as readonly [Result, Result, ...number[]];
       // A 404 takes precedence over preconditions.
-      if (value === null) return sendText(context, res, undefined, node);
-      const entry = { etag: etagOf(context.service, version), ttlMs, node };
+      if (found === null) return sendText(context, res, undefined, node);
+      const [type, sizeBytes] = Array.isArray(found) ? found : [Type.string];
+      if (isFailure(found) || type !== Type.string) throw wrongTypeError();
+      const entry = { etag: etagOf(context.service, version), ttlMs: rest.at(-1)!, node };
       const failed = failedHeader(preconditions, entry.etag);
       if (failed === "If-Match") throw preconditionFailed(failed);
       if (failed === "If-None-Match") sendNotModified(res, entry);
-      else sendValue(context, res, (value as Span).buffer, entry);
+      else if (isHead) sendValueHeaders(res, sizeBytes, entry);
+      // The connection holds back the requests that follow a conditional one, so none of them can have changed the entry.
+      else if (omitsValue) getBytes(context, res, key, false);
+      else sendValue(context, res, (found as Span).buffer, entry);
     } catch (thrown) {
       failOperation(context, res, thrown);
     }

@@ -84,6 +84,8 @@ export interface FeedAnswer {
   readonly changes: readonly Change[];
 }
 
+/** The limit on an owner's feeds, one for each watcher that may concern it. */
+export const feedsMax = 4_096;
 /** The limit on one reply, and on an owner's buffer for a watcher that isn't lossless. Below: the limit for all watchers together. */
 export const feedSizeBytesMax: number = 256 * 1024;
 export const feedsSizeBytesMax: number = 32 * 1024 * 1024;

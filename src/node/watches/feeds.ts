@@ -19,6 +19,7 @@ import {
   type FeedAnswer,
   type FeedRequest,
   type Filter,
+  feedsMax,
   feedsSizeBytesMax,
   holdMs,
   isMarker,
@@ -26,7 +27,6 @@ import {
 import { ChangeFollower } from "./change-follower.ts";
 import { type FeedMemory, WatchFeed } from "./feed.ts";
 
-const feedsMax = 4_096;
 const reviewEveryMs = 1_000;
 /** A feed is closed if its watcher doesn't poll for this long, because the watcher is gone or not consuming changes. */
 const idleMsMax = 30_000;
@@ -57,6 +57,9 @@ export class Feeds {
   readonly #byId = new Map<string, WatchFeed>();
   readonly #byKey = new Map<string, Watched>();
   readonly #byPrefix = new Map<string, Set<WatchFeed>>();
+  /** The number of watched prefixes by their length, so that a change needn't be compared with each. */
+  readonly #prefixLengths = new Map<number, number>();
+  readonly #keysByPartition: Set<Key>[] = [];
   readonly #followers = new Map<OwnedPartition, ChangeFollower>();
   readonly #held: FeedMemory = { sizeBytes: 0 };
   /** The changes that are waiting to be committed. */
@@ -172,6 +175,7 @@ export class Feeds {
     if (feed.filter.events === true) this.#withEvents++;
     const { key: name, prefix = "" } = feed.filter;
     if (name === undefined) {
+      if (!this.#byPrefix.has(prefix)) this.#countPrefix(prefix, 1);
       this.#byPrefix.set(prefix, (this.#byPrefix.get(prefix) ?? new Set()).add(feed));
     } else {
       const bytes = Buffer.from(name, "latin1");
@@ -179,6 +183,8 @@ export class Feeds {
       const watched = this.#byKey.get(name) ?? { key: keyOf(bytes), partition, feeds: new Set() };
       watched.feeds.add(feed);
       this.#byKey.set(name, watched);
+      this.#keysByPartition[partition] ??= new Set();
+      this.#keysByPartition[partition].add(watched.key);
     }
     for (const owned of this.#options.partitions.all()) this.#follow(owned);
     this.#review ??= this.#schedule();
@@ -192,10 +198,16 @@ export class Feeds {
     if (feed.filter.events === true) this.#withEvents--;
     feed.end();
     const { key = "", prefix = "" } = feed.filter;
-    const watched = this.#byKey.get(key)?.feeds;
+    const watched = this.#byKey.get(key);
     const all = this.#byPrefix.get(prefix);
-    if (watched?.delete(feed) === true && watched.size === 0) this.#byKey.delete(key);
-    if (all?.delete(feed) === true && all.size === 0) this.#byPrefix.delete(prefix);
+    if (watched?.feeds.delete(feed) === true && watched.feeds.size === 0) {
+      this.#byKey.delete(key);
+      this.#keysByPartition[watched.partition]!.delete(watched.key);
+    }
+    if (all?.delete(feed) === true && all.size === 0) {
+      this.#byPrefix.delete(prefix);
+      this.#countPrefix(prefix, -1);
+    }
     if (this.#byId.size > 0) return;
     for (const [owned, follower] of this.#followers) owned.unfollow(follower);
     this.#followers.clear();
@@ -207,10 +219,7 @@ export class Feeds {
       owned,
       runtime: this.#options.runtime,
       isWatched: (name) => this.#byKey.has(name) || this.#prefixesOf(name).next().done !== true,
-      watchedKeys: () =>
-        [...this.#byKey.values()].flatMap(({ key, partition }) =>
-          partition === owned.partition ? [key] : [],
-        ),
+      watchedKeys: () => this.#keysByPartition[owned.partition] ?? [],
       memory: this.#pending,
       wantsChanges: () => this.#byId.size > this.#withEvents,
       wantsEvents: () => this.#withEvents > 0,
@@ -221,7 +230,16 @@ export class Feeds {
   }
 
   *#prefixesOf(name: string): Generator<Set<WatchFeed>> {
-    for (const [prefix, feeds] of this.#byPrefix) if (name.startsWith(prefix)) yield feeds;
+    for (const length of this.#prefixLengths.keys()) {
+      const feeds = length > name.length ? undefined : this.#byPrefix.get(name.slice(0, length));
+      if (feeds !== undefined) yield feeds;
+    }
+  }
+
+  #countPrefix({ length }: string, change: 1 | -1): void {
+    const count = (this.#prefixLengths.get(length) ?? 0) + change;
+    if (count === 0) this.#prefixLengths.delete(length);
+    else this.#prefixLengths.set(length, count);
   }
 
   #publish(changes: readonly Change[], isFor: (feed: WatchFeed, change: Change) => boolean = wants): void {

@@ -22,6 +22,7 @@ import {
   type FeedAnswer,
   type FeedRequest,
   type Filter,
+  feedsMax,
   holdMs,
   isMarker,
 } from "./change.ts";
@@ -296,7 +297,10 @@ export class Watcher {
   }
 
   #fail({ id }: Member): void {
-    this.#error = new RingcacheError("OVERLOADED", `node "${id}" has reached its watcher limit`);
+    this.#error = new RingcacheError(
+      "OVERLOADED",
+      `node "${id}" has reached its limit of ${feedsMax.toLocaleString("en-US")} watchers; watch a common prefix instead`,
+    );
     this.#wake();
   }
 

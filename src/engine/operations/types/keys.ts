@@ -1,8 +1,8 @@
 /** Operations on keys, whatever their values, and on a partition as a whole. */
 
-import { globOf, globWork } from "../../../input/glob.ts";
+import { globOf, globWork, literalPrefixOf } from "../../../input/glob.ts";
 import type { PlacedEntry } from "../../../storage/access.ts";
-import { clientKey } from "../../../storage/databases.ts";
+import { backedDatabase, clientKey, storedKey } from "../../../storage/databases.ts";
 import { Flag, isLarge, Type, typeOf } from "../../../storage/extension.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import { type Key, keyOf, type Span, spanOf } from "../../../storage/span.ts";
@@ -10,6 +10,7 @@ import { At } from "../../arguments/fields.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
 import { fragmentsOf, headUnder } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { hidesLocks } from "../../keyspace/operation.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { sharedWindowId, windowGraceMs } from "../../keyspace/removal-windows.ts";
 import { isUnrestorable, unrestorableTagBytes } from "../../keyspace/reserved-tags.ts";
@@ -193,7 +194,7 @@ export const inspect: Execute = (space, { keys }) => {
  * Returns the next cursor ({@link cursorEnd} at the end) and the keys without their database prefix. There
  * may be fewer than requested, because the pattern filters them and long keys or patterns end the page early.
  */
-export const scan: Execute = (space, { numbers, values }) => {
+export const scan: Execute = (space, { numbers, values, flags }) => {
   const cursor = numbers[At.scan.cursor]!;
   const count = numbers[At.scan.count]!;
   const pattern = values[At.scan.pattern]!.buffer;
@@ -204,6 +205,7 @@ export const scan: Execute = (space, { numbers, values }) => {
   const mayHide =
     values.length > At.scan.hidesUnrestorable && space.store.keysWithTag(unrestorableTagBytes)?.length !== 0;
   const isSelected = (stored: Buffer, placed: PlacedEntry): boolean => {
+    if (flags === hidesLocks && (placed.flags & Flag.pinned) !== 0) return false;
     if (mayHide && isUnrestorable(placed.flags, placed.first(placed.flags & Flag.length))) return false;
     if (states === undefined) return true;
     const entry = space.peekAny(keyOf(stored));
@@ -212,6 +214,9 @@ export const scan: Execute = (space, { numbers, values }) => {
   // With a time of -Infinity, the store hides no entry.
   const nowMs = states === undefined ? space.nowMs : Number.NEGATIVE_INFINITY;
   const matches = globOf(pattern);
+  const literal = literalPrefixOf(pattern);
+  const prefix =
+    literal.length === 0 || database === backedDatabase ? undefined : spanOf(storedKey(database, literal));
   const found: Span[] = [];
   let [foundBytes, seenBytes] = [0, 0];
   const visit = (stored: Buffer, placed: PlacedEntry): boolean => {
@@ -225,7 +230,8 @@ export const scan: Execute = (space, { numbers, values }) => {
   };
   let next = cursor;
   for (let page = 0; page < fragmentPagesMax && next < cursorEnd && seenBytes === 0; page++) {
-    next = space.store.scan(next, Math.min(count, entriesMax), nowMs, visit, database);
+    next = space.store.scan(next, Math.min(count, entriesMax), nowMs, visit, database, prefix);
+    if (prefix !== undefined) break;
   }
   return [next, found];
 };
