@@ -1,6 +1,13 @@
 import { createHash } from "node:crypto";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
+import { untilSilent } from "../../../tests/support/library-requests.ts";
+import { sharedCache } from "../../index.ts";
 import { createTestCache, type TestCache } from "../../testing.ts";
+import { nextCaches } from "../next.ts";
 import { TagManifest } from "./tag-manifest.ts";
 
 let cache: TestCache;
@@ -14,6 +21,16 @@ test("instances that create the tag manifest at once expire nothing, nor does th
   expect(await Promise.all([read(), read(), read()])).toEqual(["fresh", "fresh", "fresh"]);
   cache.advance("1d");
   expect(await read()).toBe("fresh");
+});
+
+test("a fetch hit with soft tags that were never revalidated makes no request", async () => {
+  const coordination = await mkdtemp(join(tmpdir(), "ringcache-next-"));
+  const shared = sharedCache({ coordination: pathToFileURL(coordination).href });
+  onTestFinished(() => shared.close().then(() => rm(coordination, { recursive: true })));
+  const handler = new (nextCaches({ cache: shared }).CacheHandler)({});
+  await handler.set("key", { kind: "FETCH" }, { fetchCache: true, tags: ["tag"] });
+  const softTags = ["_N_T_/layout", "_N_T_/shop/layout", "_N_T_/shop/page", "_N_T_/shop"];
+  await untilSilent(async () => expect(await handler.get("key", { kind: "FETCH", softTags })).not.toBeNull());
 });
 
 test("evicting the whole tag manifest revives no entry, even for a new instance", async () => {

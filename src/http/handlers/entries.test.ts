@@ -4,12 +4,13 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, expect, test, vi } from "vitest";
 import { RawClient, rawRequest } from "../../../tests/support/clients/raw-http.ts";
 import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { beforeAllWith } from "../../../tests/support/requirements.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
+import { partsOf } from "../../engine/operations/execute.ts";
 import { foundOf } from "../../engine/operations/types/entries.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
@@ -45,6 +46,20 @@ async function curl(
 }
 
 const upload = ["-T", "-"];
+
+test("HEAD and a 304 don't read the value", async () => {
+  const url = `http://127.0.0.1:${http.port}/entries/large`;
+  const etag = (await fetch(url, { method: "PUT", body: Buffer.alloc(2 * mebi) })).headers.get("ETag")!;
+  const execute = vi.spyOn(service, "execute");
+  const head = await fetch(url, { method: "HEAD" });
+  const unchanged = await fetch(url, { headers: { "If-None-Match": etag } });
+  const codes = execute.mock.calls.flatMap(([request]) => partsOf(request).map(({ code }) => code));
+  execute.mockRestore();
+  expect([head.headers.get("Content-Length"), head.headers.get("ETag")]).toEqual([`${2 * mebi}`, etag]);
+  expect([unchanged.status, codes.includes(Code.get)]).toEqual([304, false]);
+  const changed = await fetch(url, { headers: { "If-None-Match": '"other"' } });
+  expect([changed.headers.get("ETag"), (await changed.bytes()).length]).toEqual([etag, 2 * mebi]);
+});
 
 test("PUT, GET, HEAD and DELETE work on a binary value", async () => {
   const value = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));

@@ -156,12 +156,14 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
   }
 
   passedSelectors(): readonly number[] | undefined {
-    if (this.furtherKeys !== undefined) return this.#order!.hasWrites(this) ? undefined : [];
     const selectors = new Set<number | undefined>();
-    let count = 0;
-    for (const { hash, isWrite, request } of this.#order!.earlier(this)) {
-      if (++count > passedMax || (hash === this.hash && isWrite)) return undefined;
-      if (hash === undefined) for (const selector of selectorsIn(request)) selectors.add(selector);
+    for (const place of [this, ...(this.furtherKeys ?? [])]) {
+      let count = 0;
+      for (const { hash, isWrite, request } of this.#order!.earlier(place)) {
+        if (request === this.request) continue;
+        if (++count > passedMax || (hash === place.hash && isWrite)) return undefined;
+        if (hash === undefined) for (const selector of selectorsIn(request)) selectors.add(selector);
+      }
     }
     const isUnknown = selectors.has(undefined) || selectors.size > passedMax;
     return isUnknown || this.isOvertaken ? undefined : ([...selectors] as number[]);

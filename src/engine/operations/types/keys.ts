@@ -3,7 +3,7 @@
 import { globOf, globWork, literalPrefixOf } from "../../../input/glob.ts";
 import type { PlacedEntry } from "../../../storage/access.ts";
 import { backedDatabase, clientKey, storedKey } from "../../../storage/databases.ts";
-import { Flag, isLarge, Type, typeOf } from "../../../storage/extension.ts";
+import { Flag, isCounter, isLarge, Type, typeOf } from "../../../storage/extension.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import { type Key, keyOf, type Span, spanOf } from "../../../storage/span.ts";
 import { At } from "../../arguments/fields.ts";
@@ -205,7 +205,7 @@ export const scan: Execute = (space, { numbers, values, flags }) => {
   const mayHide =
     values.length > At.scan.hidesUnrestorable && space.store.keysWithTag(unrestorableTagBytes)?.length !== 0;
   const isSelected = (stored: Buffer, placed: PlacedEntry): boolean => {
-    if (flags === hidesLocks && (placed.flags & Flag.pinned) !== 0) return false;
+    if (flags === hidesLocks && (placed.flags & Flag.pinned) !== 0 && !isCounter(placed.flags)) return false;
     if (mayHide && isUnrestorable(placed.flags, placed.first(placed.flags & Flag.length))) return false;
     if (states === undefined) return true;
     const entry = space.peekAny(keyOf(stored));
