@@ -2,6 +2,7 @@
  *     npm run bench -- NAME [--json] [--rounds N] [--seconds S]
  *     npm run bench -- web [--json] [--rounds N] [--seconds S] [--delay] [--brief RE] [--stores RE] [--warm-up N] [--release FOLDER]
  *     npm run bench -- neighbours [--json] [--rounds N] [--seconds S] [--stores RE] [--processes N] [--release FOLDER]
+ *     npm run bench -- features [--json] [--rounds N] [--seconds S] [--only RE] [--seed N] [--scale X] [--release FOLDER]
  *     npm run bench -- applications [--json] [--rounds N] [--seconds S] [--statements]
  *     npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]
  *     npm run bench -- eviction [--json] [FILE...]
@@ -29,6 +30,7 @@ const benches = {
   handlers: "callOwner with handlers in 4 processes, against handle() and a Lua script on Redis",
   updates: "update under contention in 4 processes, against WATCH and MULTI on Redis",
   helpers: "withLock, memoize, rate limits and logouts in 3 processes, against their equivalents on Redis",
+  features: "every method, adapter, HTTP route and family of Redis commands at two sizes, against Redis",
   backed: "increments of a backed cache in 4 processes, against UPDATE on PostgreSQL",
   coordination: "failover, idle cost and getOrSet with a folder and PostgreSQL, against NATS",
   "query-cache": "queryCache's hits, hit rate, sync() and triggers, against invalidating by hand",
@@ -63,6 +65,7 @@ function usage() {
     "npm run bench -- NAME [--json] [--rounds N] [--seconds S]",
     "npm run bench -- web [--json] [--rounds N] [--seconds S] [--delay] [--brief RE] [--stores RE] [--warm-up N] [--release FOLDER]",
     "npm run bench -- neighbours [--json] [--rounds N] [--seconds S] [--stores RE] [--processes N] [--release FOLDER]",
+    "npm run bench -- features [--json] [--rounds N] [--seconds S] [--only RE] [--seed N] [--scale X] [--release FOLDER]",
     "npm run bench -- applications [--json] [--rounds N] [--seconds S] [--statements]",
     "npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]",
     "npm run bench -- eviction [--json] [FILE...]",
@@ -71,16 +74,18 @@ function usage() {
     ...lines,
     "",
     "  --json       one line of JSON per comparison",
-    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web, neighbours: 3; application-memory: 1)",
-    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; neighbours: 20; query-cache: 1; applications: 4)",
-    "  --only RE    web, cluster, fleet, neighbours, libraries, helpers, coordination, moves, pubsub, query-cache, applications, application-memory, revisions: run only the cases whose names match",
+    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web, neighbours, features: 3; application-memory: 1)",
+    "  --seconds S  duration of each measurement in a round, 0.001 to 60 (default 2; features: 0.08; web: 27; neighbours: 20; query-cache: 1; applications: 4)",
+    "  --only RE    web, cluster, fleet, neighbours, libraries, helpers, features, coordination, moves, pubsub, query-cache, applications, application-memory, revisions: run only the cases whose names match",
     "               web: 'near hits', 'tags' and 'invalidateTag' run only if selected",
     "  --delay      web: also measure latency with 0.3 to 0.5 ms per round trip on every link (Linux only)",
     "  --brief RE   web: give the rows that match one round and no delay",
     "  --stores RE  web, neighbours: run only the stores that match: no cache, Redis, bentocache, ringcache",
     "  --warm-up N  web: warm-up requests per worker, 1 to 100,000 (default 2500)",
     "  --processes N neighbours: replaces each scenario's process counts, 2 to 200; repeatable",
-    "  --release F  web, neighbours: the built checkout to measure, as printed by `node scripts/revision.mjs REVISION`",
+    "  --release F  web, neighbours, features: the built checkout to measure, as printed by `node scripts/revision.mjs REVISION`",
+    "  --seed N     features: the seed of all inputs, 1 to 1,000,000,000 (default 1)",
+    "  --scale X    features: multiplies all sizes, 0.001 to 100 (default 1)",
     "  --statements applications: print each worker's busiest statements after each case",
     "  --base R     revisions: the commit, branch or tag to compare with",
     "  --minutes M  full-memory: duration after all nodes are full, 0.5 to 600 (default 3)",
@@ -98,6 +103,7 @@ function refuse(sentence) {
 function defaultsOf(name) {
   if (name === "web") return { rounds: "3", seconds: "27" };
   if (name === "neighbours") return { rounds: "3", seconds: "20" };
+  if (name === "features") return { rounds: "3", seconds: "0.08" };
   if (name === "applications") return { rounds: "5", seconds: "4" };
   if (name === "application-memory") return { rounds: "1", seconds: "1" };
   return { rounds: "5", seconds: name === "query-cache" ? "1" : "2" };
@@ -105,14 +111,23 @@ function defaultsOf(name) {
 
 /** @type {(name: string, values: Record<string, string>) => { release: string, warmUpRequests: number }} */
 function webPlanOf(name, values) {
-  if (values.release !== undefined && name !== "web" && name !== "neighbours")
-    refuse("--release is allowed only for web and neighbours.");
+  if (values.release !== undefined && !["web", "neighbours", "features"].includes(name))
+    refuse("--release is allowed only for web, neighbours and features.");
   const release = resolve(values.release ?? root);
   if (!existsSync(resolve(release, "dist", "index.js"))) refuse(`"${release}" is not a built checkout.`);
   const warmUpRequests = Number(values["warm-up"]);
   if (!(Number.isInteger(warmUpRequests) && warmUpRequests >= 1 && warmUpRequests <= 100_000))
     refuse("--warm-up must be a whole number from 1 to 100,000.");
   return { release, warmUpRequests };
+}
+
+/** @type {(values: Record<string, string>) => { seed: number, scale: number }} */
+function inputsOf(values) {
+  const [seed, scale] = [Number(values.seed), Number(values.scale)];
+  if (!(Number.isInteger(seed) && seed >= 1 && seed <= 1e9))
+    refuse("--seed must be a whole number from 1 to 1,000,000,000.");
+  if (!(scale >= 0.001 && scale <= 100)) refuse("--scale must be from 0.001 to 100.");
+  return { seed, scale };
 }
 
 function commandLine() {
@@ -129,6 +144,8 @@ function commandLine() {
     stores: { type: "string", default: "" },
     "warm-up": { type: "string", default: "2500" },
     release: { type: "string" },
+    seed: { type: "string", default: "1" },
+    scale: { type: "string", default: "1" },
     statements: { type: "boolean", default: false },
     base: { type: "string" },
     help: { type: "boolean", default: false },
@@ -162,7 +179,7 @@ function commandLine() {
   if (!(Number.isInteger(rounds) && rounds >= 1 && rounds <= 100))
     refuse("--rounds must be a whole number from 1 to 100.");
   const seconds = Number(values.seconds);
-  if (!(seconds >= 0.1 && seconds <= 60)) refuse("--seconds must be from 0.1 to 60.");
+  if (!(seconds >= 0.001 && seconds <= 60)) refuse("--seconds must be from 0.001 to 60.");
   const minutes = Number(values.minutes);
   if (!(minutes >= 0.5 && minutes <= 600)) refuse("--minutes must be from 0.5 to 600.");
   const entries = values.entries.map(Number);
@@ -190,6 +207,7 @@ function commandLine() {
       printsStatements: values.statements,
       base: values.base,
       ...webPlanOf(name, values),
+      ...inputsOf(values),
     },
   };
 }

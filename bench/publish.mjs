@@ -2,7 +2,8 @@
  *     npm run bench:publish [-- NAME...]
  *
  * Runs the benchmarks that the manual quotes, which takes over an hour, and stores their results in `results.json`.
- * Each case there is `[value, baseline, ratio, unit]`. A benchmark that is rerun alone on another machine records that.
+ * Each case there is `[value, baseline, ratio, unit]`, followed by its `details`, if any.
+ * A benchmark that is rerun alone on another machine records that.
  * `npx vitest run benchmark-page -u` then regenerates the tables and the chart.
  */
 import { execFileSync } from "node:child_process";
@@ -36,6 +37,7 @@ const published = {
   handlers: ["--rounds", "7", "--seconds", "3"],
   updates: ["--rounds", "7", "--seconds", "3"],
   helpers: ["--rounds", "5", "--seconds", "1.5"],
+  features: [],
   backed: ["--rounds", "7", "--seconds", "3"],
   coordination: ["--rounds", "3", "--seconds", "1"],
   storage: ["--rounds", "3", "--seconds", "0.5", "--entries", "1000000"],
@@ -74,7 +76,10 @@ for (const name of names.length > 0 ? names : Object.keys(published)) {
     .trim()
     .split("\n")
     .map((line) => JSON.parse(line))
-    .map(({ case: title, value, baseline, ratio, unit }) => [title, [value, baseline, ratio, unit]]);
+    .map(({ case: title, value, baseline, ratio, unit, details = {} }) => [
+      title,
+      [value, baseline, ratio, unit, ...Object.values(details)],
+    ]);
   results.runs[name] = { args, ...(isOtherMachine && { machine }), cases: Object.fromEntries(cases) };
   writeFileSync(file, `${JSON.stringify(results, null, 2)}\n`);
   // The formatter can't follow in the npm script, because npm passes the names to the script's last command.

@@ -32,7 +32,8 @@ export async function measure(subjects, { rounds, seconds, warmUpSeconds, counts
   return results;
 }
 
-async function measureOnce({ run, servers, processes, countMessages }, seconds, countsAllocations) {
+/** One round of {@link measure} for one subject. */
+export async function measureOnce({ run, servers, processes, countMessages }, seconds, countsAllocations) {
   const workers = countsAllocations ? processes.filter((process) => "call" in process) : [];
   await Promise.all(workers.map((worker) => worker.call("watchAllocations")));
   const messagesBefore = await countMessages?.();

@@ -14,13 +14,14 @@ export const waitingBaseline = "Redis with WAIT 1";
 
 /**
  * @param {number} count
+ * @param {string} [release] The checkout to run, by default this one.
  * @returns {Promise<Deployment & { httpPort: number }>}
  */
-export async function startNodes(count) {
+export async function startNodes(count, release) {
   const nats = await startNats();
   const nodes = await Promise.all(
     Array.from({ length: count }, (_, i) =>
-      startServer(nats.url, `node-${i + 1}`, ["--redis", "127.0.0.1:0"]),
+      startServer(nats.url, `node-${i + 1}`, ["--redis", "127.0.0.1:0"], release),
     ),
   );
   if (count > 1) for (const { port } of nodes) await settled(port, count);

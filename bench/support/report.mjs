@@ -50,20 +50,25 @@ export function printTable(comparisons) {
       ],
     ),
   ];
+  printColumns(rows, [0, 3]);
+}
+
+/** @type {(rows: string[][], leftAligned: number[]) => void} */
+export function printColumns(rows, leftAligned) {
   const widths = rows[0].map((_, column) => Math.max(...rows.map((row) => row[column].length)));
   for (const row of rows) {
     const cells = row.map((cell, column) =>
-      column === 0 || column === 3 ? cell.padEnd(widths[column]) : cell.padStart(widths[column]),
+      leftAligned.includes(column) ? cell.padEnd(widths[column]) : cell.padStart(widths[column]),
     );
     console.log(cells.join("  ").trimEnd());
   }
 }
 
-function figure(number) {
+export function figure(number) {
   return number >= 1000 ? Math.round(number).toLocaleString("en-US") : number.toPrecision(3);
 }
 
 /** Four digits: more would claim to know more than was measured. */
-function rounded(number) {
+export function rounded(number) {
   return Number(number.toPrecision(4));
 }

@@ -213,7 +213,7 @@ export const suitesByPath = {
   "examples/": [...pages, ...tutorial, ...deployedExamples],
   "examples/counters/": ["tests/docs/counters"],
   "deploy/": [...inTests("operations", "deploy/", "monitoring/metrics", "monitoring/operator"), deployments],
-  "bench/": ["tests/repository/bench"],
+  "bench/": ["tests/repository/bench", "tests/repository/feature-cases"],
 
   "package.json": everything,
   "package-lock.json": everything,

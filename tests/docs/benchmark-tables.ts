@@ -184,6 +184,40 @@ function neighboursTables(): string {
   ].join("\n\n");
 }
 
+type FeatureCase = readonly [
+  value: number,
+  baseline: number | null,
+  ratio: number | null,
+  unit: string,
+  size: number,
+  growth: number,
+  jobGrowth: number,
+  stallMs: number,
+  peakMegabytes: number,
+];
+
+/** The stored cases are ranked, worst first. */
+function featuresTable(): string {
+  if (runs.features === undefined) return "`npm run bench -- features` prints the figures.";
+  const cases: Readonly<Record<string, FeatureCase>> = runs.features.cases;
+  const worst = Object.keys(cases).slice(0, 10);
+  return table(
+    ["Call", "N", "CPU time, ringcache / Redis", "Ratio", "Growth, call / job", "Stall", "Memory"],
+    Object.fromEntries(worst.map((name) => [name.replaceAll("*", "\\*"), name])),
+    (name) => {
+      const [value, baseline, ratio, unit, size, growth, jobGrowth, stallMs, peakMegabytes] = cases[name]!;
+      return [
+        size.toLocaleString("en-US"),
+        `${figure(value)} / ${baseline === null ? "–" : figure(baseline)} ${unit}`,
+        ratio === null ? "–" : figure(1 / ratio),
+        `${figure(growth)} / ${figure(jobGrowth)}`,
+        `${figure(stallMs)} ms`,
+        `${figure(peakMegabytes)} MB`,
+      ];
+    },
+  );
+}
+
 function describe({ cores, cpu, node, redis, nats, postgres }: typeof machine): string {
   return `${cores} cores (${cpu.replaceAll("(R)", "")}), Node.js ${node},\nRedis ${redis}, NATS ${nats} and PostgreSQL ${postgres}`;
 }
@@ -262,6 +296,7 @@ export const blocks: Labels = {
     }),
   ].join("\n\n"),
   neighbours: neighboursTables(),
+  features: featuresTable(),
   handlers: handlersTable(),
   updates: updatesTable(),
   backed: backedTable(),

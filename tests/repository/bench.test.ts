@@ -85,6 +85,25 @@ test.for([
   expect(comparisonsIn(stdout, name).map(({ target }) => target)).toEqual(targets);
 });
 
+test("features ranks a case of each area, and compares it with Redis if that has an equivalent", async (context) => {
+  needsPrograms(context, "redis-server", "postgres");
+  const [compared, alone] = [
+    ["Cache.getMany, first,", "KeyvRingcache.get of", "HEAD /entries", "LREM own 0 same: N equal"],
+    ["BackedCache.update", "Ring.broadcast", "QueryCache.status", "CacheHandler.get, fetch hit,"],
+  ];
+  const brief = ["--rounds", "1", "--seconds", "0.001", "--scale", "0.02", "--seed", "7"];
+  const only = `^(${[...compared, ...alone].join("|")})`;
+  const { code, stdout, stderr } = await bench("features", "--json", ...brief, "--only", only);
+  expect(code, stderr).toBe(0);
+  const lines = stdout
+    .trim()
+    .split("\n")
+    .map((line) => JSON.parse(line) as { value: number; ratio: number | null; details: object });
+  expect(lines.filter(({ value }) => value > 0)).toHaveLength(compared.length + alone.length);
+  expect(lines.filter(({ ratio }) => ratio === null)).toHaveLength(alone.length);
+  expect(Object.keys(lines[0]!.details)).toEqual(["size", "growth", "jobGrowth", "stallMs", "peakMegabytes"]);
+}, 180_000);
+
 test("bench lists the benchmarks when none is named, and rejects an unknown one", async () => {
   const listed = await bench();
   expect(listed.code).toBe(0);
