@@ -31,13 +31,18 @@ const ofValue = (kind, name, call, redis, before) =>
 const amongEntries = (name, call, redis) =>
   flat(`${name} among N entries`, 1_000, call, { setUp: amongOthers, redis });
 
-/** @type {Step} Opens N watchers, each on a prefix of its own. */
-const watching = ({ cache, n }) => {
+/** @type {Step} Opens N watchers, each on a prefix of its own. An empty partition would tell them nothing. */
+async function watching({ cache, store, names, n }) {
+  await store(names(1_000, "other"));
   const stop = new AbortController();
-  for (let i = 0; i < n; i++)
-    drain(cache.watch({ prefix: `room${i}:`, signal: stop.signal })).catch(() => {});
+  const watchers = Array.from({ length: n }, (_, i) =>
+    cache.watch({ prefix: `room${i}:`, signal: stop.signal }),
+  );
+  await Promise.all(watchers.map((watcher) => watcher.next()));
+  // They end with an abort error.
+  for (const watcher of watchers) drain(watcher).catch(() => {});
   return { stop };
-};
+}
 const watched = { setUp: watching, tearDown: ({ stop }) => stop.abort() };
 
 /** @type {Step} */

@@ -38,7 +38,7 @@ export async function startDeployment(kind, area, { release, seed, seconds, post
     workers = await open(kind === "Redis" ? 1 : 2, { port: servers.port, httpPort: servers.httpPort });
   }
   const [caller] = workers;
-  await caller.call("compile", 10 * seconds);
+  await caller.call("compile", 50_000 * seconds);
   return {
     caller,
     reader: kind === "applications" ? caller : workers[1],

@@ -1,8 +1,7 @@
 /** An application or a client of the `features` benchmark; `../features.mjs` describes the method. */
-import { setTimeout as sleep } from "node:timers/promises";
+import { setTimeout as sleep, setImmediate as yieldToLoop } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { areas } from "../features/areas.mjs";
-import { closedLoop } from "../support/closed-loop.mjs";
 import { randomNumbers } from "../support/eviction-workloads.mjs";
 import { serve } from "../support/serve.mjs";
 import { importFrom, openCache } from "../web/release.mjs";
@@ -78,7 +77,11 @@ function inputsOf(seed) {
 /** @type {(step: Case["call"]) => Promise<number>} Runs it for each prepared call, and returns the mean time. */
 async function repeat(step) {
   const startMs = performance.now();
-  for (context.i = next; context.i < end; context.i++) await step(context);
+  for (context.i = next; context.i < end; context.i++) {
+    await step(context);
+    // Near-cache hits alone would starve the reader.
+    if (isReading) await yieldToLoop();
+  }
   const meanMs = (performance.now() - startMs) / (end - next);
   await side.sync?.();
   return meanMs;
@@ -123,12 +126,16 @@ serve({
     Object.assign(shared, await area.open?.(shared));
   },
   status: () => shared.cache.status(),
-  /** @param {number} seconds Warms up the code that all cases use. */
-  async compile(seconds) {
+  /** @param {number} count Warms up the code that all cases use. V8 optimizes by calls, not by time. */
+  async compile(count) {
     let i = 0;
-    const writeAndRead = async (key) => [await side.store([[key, key]]), await side.read(key)];
-    const issue = (done) => writeAndRead(`${i++ % otherKeyCount}`).then(() => done(), done);
-    await closedLoop(issue, 4, shared.isRedis ? seconds / 3 : seconds);
+    const writeAndRead = async () => {
+      for (let key = ""; i < count; await side.read(key)) {
+        key = `${i++ % otherKeyCount}`;
+        await side.store([[key, key]]);
+      }
+    };
+    await Promise.all([1, 2, 3, 4].map(writeAndRead));
   },
   /** @type {(name: string, n: number) => Promise<void>} */
   async setUp(name, n) {
