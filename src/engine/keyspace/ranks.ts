@@ -48,10 +48,33 @@ interface Place {
   readonly before: number;
 }
 
-/** The number and size of removed members. */
-interface Taken {
-  readonly count: number;
-  readonly sizeBytes: number;
+/** A half-open range of ranks. */
+export type Range = readonly [first: number, end: number];
+
+/** The progress of a removal through its ranges, which must be ascending and not empty. */
+class Cut {
+  /** The next rank to remove; infinite at the end. */
+  first: number;
+  /** The rank after the last one removed. */
+  takenEnd = 0;
+  /** The size of the members removed so far. */
+  sizeBytes = 0;
+  readonly #ranges: readonly Range[];
+  #index = 0;
+
+  constructor(ranges: readonly Range[]) {
+    this.#ranges = ranges;
+    this.first = ranges[0]![0];
+  }
+
+  /** Passes the ranks of the current range that are below `endMax`, and returns their count. */
+  take(endMax: number): number {
+    const end = this.#ranges[this.#index]![1];
+    this.takenEnd = Math.min(end, endMax);
+    const count = this.takenEnd - this.first;
+    this.first = end > endMax ? endMax : (this.#ranges[++this.#index]?.[0] ?? Number.POSITIVE_INFINITY);
+    return count;
+  }
 }
 
 export class Ranks {
@@ -172,9 +195,16 @@ export class Ranks {
   removeOne(score: number, name: Span): void {
     const { path, leaf, place } = this.#seek(boundaryAt(score, name));
     const stored = this.#span(leaf);
-    // A position at the end of a leaf means that the member is the first of the next leaf.
-    if (place === stored.length) this.remove(this.rankOf(score, name), 1);
-    else this.#take(path, leaf, stored, place, 1);
+    const all = new PackedCursor(this.#type, new Span().of(stored.bytes, stored.from + place, stored.to));
+    const sizeBytes = all.next() ? all.end - all.from : 0;
+    // At the end of a leaf, the member is the first of the next one. An only member takes its leaf with it.
+    if (sizeBytes === 0 || sizeBytes === stored.length) {
+      const rank = this.rankOf(score, name);
+      this.remove([[rank, rank + 1]]);
+      return;
+    }
+    this.#count(path, -1);
+    this.#space.patch(leaf, place, sizeBytes, nothing);
   }
 
   /** Inserts list elements at `rank`. */
@@ -194,55 +224,73 @@ export class Ranks {
     }
   }
 
-  /** Removes `count` members starting at rank `first`. Returns their size in bytes. */
-  remove(first: number, count: number): number {
-    let sizeBytes = 0;
-    for (let left = count; left > 0;) {
-      const { path, leaf, place } = this.#at(first);
-      const dropped = place === 0 ? this.#dropLeaves(path, left) : undefined;
-      const taken = dropped ?? this.#take(path, leaf, this.#span(leaf), place, left);
-      left -= taken.count;
-      sizeBytes += taken.sizeBytes;
-    }
-    return sizeBytes;
+  /** Removes the members in `ranges`, changing each node once. Returns their size in bytes. */
+  remove(ranges: readonly Range[]): number {
+    const cut = new Cut(ranges);
+    this.#cutNode(cut, this.#head.root, this.#head.height, 0, Number.POSITIVE_INFINITY);
+    return cut.sizeBytes;
   }
 
-  /**
-   * Removes whole leaves of one branch, starting at the end of `path`, up to a total of `countMax` members.
-   * Returns undefined if no leaf can be removed whole.
-   */
-  #dropLeaves(path: readonly Step[], countMax: number): Taken | undefined {
-    const step = path.at(-1);
-    if (step === undefined) return undefined;
-    const from = step.child * childBytes;
-    if (this.#read(step.branch).readUInt32BE(from + 4) > countMax) return undefined;
-    const children = Buffer.from(this.#read(step.branch));
-    let [end, count, sizeBytes] = [from, 0, 0];
-    for (; end < children.length; end += childBytes) {
-      const more = children.readUInt32BE(end + 4);
-      if (count + more > countMax) break;
-      const leaf = fragmentOf(this.#head, children.readUInt32BE(end));
-      count += more;
-      sizeBytes += this.#read(leaf).length;
-      this.#space.remove(leaf);
-    }
-    const above = path.slice(0, -1);
-    this.#count(above, -count);
-    if (end - from === children.length) this.#drop(above, step.branch);
-    else this.#space.patch(step.branch, from, end - from, nothing);
-    return { count, sizeBytes };
+  /** Cuts a node whose members have the ranks `[first, end)`, and returns how many it loses. */
+  #cutNode(cut: Cut, number: number, height: number, first: number, end: number): number {
+    const node = fragmentOf(this.#head, number);
+    const count =
+      height === 0 ? this.#cutLeaf(cut, node, first, end) : this.#cutBranch(cut, node, height, first);
+    if (edit.lengthAfter === 0) this.#space.remove(node);
+    else this.#space.patch(node, edit.offset, edit.removed, new Span().of(edit.bytes, 0, edit.size));
+    return count;
   }
 
-  /** Removes up to `countMax` members from a leaf, starting at offset `place`. */
-  #take(path: readonly Step[], leaf: Fragment, stored: Span, place: number, countMax: number): Taken {
-    const all = new PackedCursor(this.#type, new Span().of(stored.bytes, stored.from + place, stored.to));
-    const count = all.skip(countMax);
-    const sizeBytes = all.end - stored.from - place;
-    const isAll = sizeBytes === stored.length;
-    this.#count(path, -count);
-    if (isAll) this.#drop(path, leaf);
-    else this.#space.patch(leaf, place, sizeBytes, nothing);
-    return { count, sizeBytes };
+  /** Leaves the change in `edit`. */
+  #cutLeaf(cut: Cut, leaf: Fragment, first: number, end: number): number {
+    const stored = this.#span(leaf);
+    const all = new PackedCursor(this.#type, stored);
+    edit.of(stored);
+    let count = 0;
+    for (let rank = first; cut.first < end;) {
+      all.skip(cut.first - rank);
+      const from = all.end;
+      const taken = cut.take(end);
+      rank = cut.takenEnd;
+      if (rank < end) all.skip(taken);
+      edit.replace(from, rank < end ? all.end : stored.to);
+      count += taken;
+    }
+    cut.sizeBytes += stored.length - edit.lengthAfter;
+    return count;
+  }
+
+  /** Cuts the children, and then leaves the change of their counts in `edit`. */
+  #cutBranch(cut: Cut, branch: Fragment, height: number, first: number): number {
+    const changed: (readonly [place: number, left: number])[] = [];
+    let children = this.#span(branch);
+    let count = 0;
+    for (
+      let place = 0, rank = first;
+      place < children.length && cut.first < Number.POSITIVE_INFINITY;
+      place += childBytes
+    ) {
+      const below = uint32At(children.bytes, children.from + place + 4);
+      rank += below;
+      if (cut.first >= rank) continue;
+      const child = uint32At(children.bytes, children.from + place);
+      const taken = this.#cutNode(cut, child, height - 1, rank - below, rank);
+      changed.push([place, below - taken]);
+      count += taken;
+      // A write may have moved the branch.
+      children = this.#span(branch);
+    }
+    if (count === 0) throw new RangeError("a rank is out of range for its branch");
+    edit.of(children);
+    for (const [place, left] of changed) {
+      const at = children.from + place;
+      if (left === 0) edit.replace(at, at + childBytes);
+      else {
+        edit.replace(at + 4, at + 8);
+        edit.put(encodedCount.bytes, 0, putUint32(encodedCount.bytes, 0, left));
+      }
+    }
+    return count;
   }
 
   #seek(boundary: Boundary): Place {
@@ -271,11 +319,6 @@ export class Ranks {
     let before = boundary.score === undefined ? 0 : all.skipBelow(boundary.score);
     while (all.next() && !boundary.isAfter(all)) before++;
     return { path, leaf, place: all.from - stored.from, before };
-  }
-
-  #at(rank: number): Place {
-    const { path, leaf, before } = this.#leafAt(rank);
-    return { path, leaf, place: this.#placeIn(leaf, before), before };
   }
 
   /** The byte offset after the leaf's first `count` members. */
@@ -366,16 +409,6 @@ export class Ranks {
     const half = Math.floor(length / childBytes / 2) * childBytes;
     const sums = [countOf(all.subarray(0, half)), countOf(all.subarray(half))] as const;
     this.#split(path.slice(0, -1), branch, branchType, half, sums);
-  }
-
-  /** Removes an empty node, and any ancestor left without children. */
-  #drop(path: readonly Step[], node: Fragment): void {
-    this.#space.remove(node);
-    const step = path.at(-1);
-    if (step === undefined) return;
-    const { branch, child } = step;
-    if (this.#read(branch).length === childBytes) this.#drop(path.slice(0, -1), branch);
-    else this.#space.patch(branch, child * childBytes, childBytes, nothing);
   }
 
   /** Stores a new node and returns its number. `value` is in the format of `Keyspace.setFlagged`. */

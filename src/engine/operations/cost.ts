@@ -317,7 +317,10 @@ export const ofListCut: Cost = (lengths, operation) => {
   const { code, keys, numbers } = operation;
   const removedMax = code === Code.listRemove ? Math.abs(numbers[At.listRemove.count]!) || touchedMax : 0;
   const changes = Math.min(lengths.ofWhole(keys[0]!), removedMax, touchedMax);
-  return ofListChange(lengths, operation) + 2 * (headerBytes * changes + lengths.ofFragments(keys[0]!));
+  // The patch of a leaf includes the elements between those removed.
+  const keptBytes = removedMax > 2 ? lengths.ofWhole(keys[0]!) : 0;
+  const headersBytes = 2 * (headerBytes * changes + lengths.ofFragments(keys[0]!));
+  return ofListChange(lengths, operation) + keptBytes + headersBytes;
 };
 
 /** Elements are taken from the first existing list. A move takes one element. */

@@ -125,6 +125,12 @@ function singleKeyCommands(n: number): Command[] {
     "LREM {d}l -4500 x",
     "LPOS {d}l x COUNT 0",
     "LREM {d}l 0 x",
+    ["RPUSH {d}wide", names(10_000).flatMap((name) => [name.padEnd(1_000), "x"])],
+    "LREM {d}wide -9000 x",
+    "LPOS {d}wide x COUNT 0",
+    ["RPUSH {d}wide", names(5_000).flatMap((name) => [name, "x"])],
+    "LREM {d}wide 0 x",
+    "LLEN {d}wide",
     `RPOP {d}l ${n}`,
     "LRANGE {d}l 0 -1",
   ];

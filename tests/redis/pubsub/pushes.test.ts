@@ -264,7 +264,7 @@ describe("messages", () => {
         "RPUSH",
         "{long}list",
         ...Array(5_000)
-          .fill(["x", "y".repeat(200)])
+          .fill(["x", "y".repeat(500)])
           .flat(),
       ]);
     const commands = ["INCR {long}n", "LREM {long}list 0 x", "PUBLISH long x"];

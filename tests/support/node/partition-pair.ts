@@ -49,15 +49,16 @@ function embedded({ buffer }: Span): Span {
 export class PartitionPair {
   readonly owner = testStores().create({ low: 1, high: 2 });
   readonly replica = testStores().create({ low: 3, high: 4 });
-  readonly #space = new Keyspace(this.owner);
+  readonly space = new Keyspace(this.owner);
   nowMs = 1_000;
-  /** Whether the replica supports patch effects. */
   /** The size of the values that the last batch sent to the replica. */
   effectBytes = 0;
+  /** The number of its effects. */
+  effectCount = 0;
   #lsn = 0;
 
   run(...parts: Operation[]): Plain[] {
-    const space = this.#space;
+    const { space } = this;
     space.begin(this.nowMs, ++this.#lsn, true);
     const sent = decodeOperations(encodedOperations(parts));
     const results = execute(
@@ -73,6 +74,7 @@ export class PartitionPair {
     // Apply the effects again, as on a syncing replica whose snapshot already includes them.
     applyEffects(replica, effects, this.#lsn);
     expect(this.replica.digest()).toBe(this.owner.digest());
+    this.effectCount = effects.length;
     this.effectBytes = effects.reduce((sum, { value }) => sum + value.length, 0);
     return plain(decodeResult(answer)) as Plain[];
   }

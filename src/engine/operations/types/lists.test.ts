@@ -1,5 +1,5 @@
 import * as fc from "fast-check";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { OperationArguments } from "../../../../tests/support/node/by-position.ts";
 import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
@@ -25,9 +25,10 @@ afterEach(() => {
 });
 
 function textsOf(packed: unknown): string[] {
-  const all = new PackedCursor(Type.list, spanOf(bytes(packed as string)));
+  const buffer = bytes(packed as string);
+  const all = new PackedCursor(Type.list, spanOf(buffer));
   const texts: string[] = [];
-  while (all.next()) texts.push(Buffer.from(all.bytes).toString("latin1", all.nameFrom, all.nameTo));
+  while (all.next()) texts.push(buffer.toString("latin1", all.nameFrom, all.nameTo));
   return texts;
 }
 
@@ -130,6 +131,26 @@ test("pushing to and popping from a large list replicate only the changed bytes"
   expect(ask(Code.listTake, { numbers: [1] })).toEqual([0, "\x0cmember 19999"]);
   expect(pair.effectBytes).toBeLessThan(200);
   expect(textsOf(ask(Code.listRange, { numbers: [-2, -1] }))).toEqual(["member 0", "one more"]);
+});
+
+test.for([1, 2, 7, 1_000])(
+  "removing one in %i of 50,000 elements changes each leaf once at most",
+  (every) => {
+    const texts = Array.from({ length: 50_000 }, (_, i) => (i % every === 0 ? "same" : `member ${i}`));
+    ask(Code.listPush, { values: ["first", ...texts].map(bytes), flags: last });
+    const entries = pair.owner.size;
+    const kept = texts.filter((text) => text !== "same");
+    expect(ask(Code.listRemove, { numbers: [0], values: [bytes("same")] })).toBe(texts.length - kept.length);
+    expect(pair.effectCount).toBeLessThanOrEqual(entries);
+    expect(all()).toEqual(["first", ...kept]);
+  },
+);
+
+test("a search that ends early reads only that end of a large list", () => {
+  ask(Code.listPush, { values: Array.from({ length: 20_000 }, (_, i) => bytes(`member ${i}`)), flags: last });
+  const lookups = vi.spyOn(pair.owner.access, "locate");
+  expect(ask(Code.listFind, { numbers: [-1, 1, 0], values: [bytes("member 19998")] })).toEqual([19_998]);
+  expect(lookups.mock.calls.length).toBeLessThan(10);
 });
 
 test("listMove moves an element, and leaves the source unchanged if the destination isn't a list", () => {

@@ -14,6 +14,7 @@ import {
   tooLarge,
   tooMany,
 } from "../../keyspace/packed.ts";
+import type { Range } from "../../keyspace/ranks.ts";
 import { type Failure, isFailure, ok, type Result, wrongType } from "../../keyspace/result.ts";
 import { change, collectionOf } from "./collections.ts";
 import { Large, touchedMax } from "./large.ts";
@@ -33,14 +34,14 @@ const membersMax = 2 ** 20;
 const isFull: Failure = {
   failure: `ERR OPERATION_TOO_LARGE a list is limited to ${membersMax} members and ${listBytesMax} bytes`,
 };
-/** Elements read at a time during a search. */
-const pageMembers = 8_192;
+/** A search reads pages that double in size, so that an early match is cheap. */
+const pageMembersMin = 32;
+const pageMembersMax = 8_192;
+/** Limits the part of a list that one removal of many scattered elements rewrites, which takes about 10 ms. */
+const rewrittenBytesMax = 4 * storedBytesMax;
 
 const edit = new Edit();
 const nothing = new Span();
-
-/** A half-open range of ranks. */
-type Range = readonly [first: number, end: number];
 
 /** A view of the list at a key, valid until the next lookup or change. */
 class List {
@@ -64,10 +65,6 @@ class List {
     this.count = this.#large?.head.count ?? countOf(Type.list, found);
   }
 
-  get isLarge(): boolean {
-    return this.#large !== undefined;
-  }
-
   /** The packed elements with ranks `[first, end)`. */
   slice(first: number, end: number): Span {
     if (end <= first) return nothing;
@@ -78,27 +75,26 @@ class List {
   }
 
   /**
-   * Yields the ranks of elements equal to `value`, from the tail if `isReverse`. Examines at most `countMax`
-   * elements.
+   * The ranks of the first `wanted` elements equal to `value`, from the tail if `isReverse`. Examines at most
+   * `countMax` elements.
    */
-  *find(value: Span, isReverse: boolean, countMax: number = this.count): Generator<number> {
+  find(value: Span, isReverse: boolean, wanted: number, countMax: number = this.count): number[] {
     const all = Math.min(this.count, countMax);
-    for (let seen = 0; seen < all; seen += pageMembers) {
-      const end = Math.min(seen + pageMembers, all);
+    const ranks: number[] = [];
+    for (let seen = 0, end = 0; seen < all && ranks.length < wanted; seen = end) {
+      // A small list is one page, because a slice of it is found by skipping from its start.
+      const count = this.#large ? Math.min(seen + pageMembersMin, pageMembersMax) : all;
+      end = Math.min(seen + count, all);
       const first = isReverse ? this.count - end : seen;
-      const page = new PackedCursor(Type.list, this.slice(first, first + end - seen));
-      const ranks: number[] = [];
-      for (let rank = first + page.skip(end, value.length); page.next();) {
-        if (spanEquals(value, page.bytes, page.nameFrom, page.nameTo)) ranks.push(rank);
-        rank += 1 + page.skip(end, value.length);
-      }
-      yield* isReverse ? ranks.reverse() : ranks;
+      const found = ranksOf(value, this.slice(first, first + end - seen), first);
+      for (const rank of isReverse ? found.reverse() : found) ranks.push(rank);
     }
+    ranks.length = Math.min(ranks.length, wanted);
+    return ranks;
   }
 
   /**
-   * Removes the elements in `ranges`, which must be ascending, and inserts `values` at the start of the first
-   * range.
+   * Removes the elements in `ranges`, which must be ascending. If there is only one, `values` take its place.
    */
   splice(ranges: readonly Range[], values: readonly Span[] = []): Failure | undefined {
     const removed = ranges.reduce((sum, [first, end]) => sum + end - first, 0);
@@ -109,6 +105,8 @@ class List {
       return undefined;
     }
     const { head, ranks } = this.#large;
+    const spannedShare = (ranges.at(-1)![1] - ranges[0]![0]) / this.count;
+    if (ranges.length > touchedMax && spannedShare * head.sizeBytes > rewrittenBytesMax) return tooMany;
     edit.of(nothing);
     for (const value of values) edit.putText(value);
     let grownBytes = edit.size;
@@ -117,8 +115,11 @@ class List {
     if (grownBytes > 0 && isTooLarge) return isFull;
     // Insert first, because the tree must never be empty.
     if (grownBytes > 0) ranks.insert(ranges[0]![0], new Span().of(edit.bytes, 0, edit.size));
-    for (const [first, end] of [...ranges].reverse()) {
-      grownBytes -= ranks.remove(first + values.length, end - first);
+    // Two ranges are removed separately, or the elements between them might be replicated. LTRIM's cost doesn't allow for that.
+    if (ranges.length > 2) grownBytes -= ranks.remove(ranges);
+    else if (removed > 0) {
+      for (const [first, end] of ranges.toReversed())
+        grownBytes -= ranks.remove([[first + values.length, end + values.length]]);
     }
     this.#large.changed(values.length - removed, grownBytes);
     return undefined;
@@ -136,6 +137,30 @@ class List {
     }
     return change(this.#space, this.#key, Type.list, this.#found, edit);
   }
+}
+
+/** The ranks of the elements equal to `value` in a page that starts at rank `first`. */
+function ranksOf(value: Span, page: Span, first: number): number[] {
+  const all = new PackedCursor(Type.list, page);
+  const { length } = value;
+  const lastByte = length === 0 ? -1 : value.bytes[value.to - 1]!;
+  const ranks: number[] = [];
+  for (let rank = first; ; rank++) {
+    rank += all.skip(membersMax, length, lastByte);
+    if (!all.next()) return ranks;
+    if (spanEquals(value, all.bytes, all.nameFrom, all.nameTo)) ranks.push(rank);
+  }
+}
+
+/** Joins ascending ranks into as few ranges as possible. */
+function rangesOf(ranks: readonly number[]): Range[] {
+  const ranges: Range[] = [];
+  for (let i = 0, from = 0; i < ranks.length; i++) {
+    if (i + 1 < ranks.length && ranks[i + 1] === ranks[i]! + 1) continue;
+    ranges.push([ranks[from]!, ranks[i]! + 1]);
+    from = i + 1;
+  }
+  return ranges;
 }
 
 /** Skips `count` elements and returns the offset of the next one. */
@@ -223,7 +248,7 @@ export const listInsert: Execute = (space, { keys, values, flags }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
   const { count } = list;
-  const [rank] = list.find(values[At.listInsert.pivot]!, false);
+  const [rank] = list.find(values[At.listInsert.pivot]!, false, 1);
   if (rank === undefined) return count === 0 ? 0 : -1;
   const at = flags === ListFlag.last ? rank + 1 : rank;
   return list.splice([[at, at]], [values[At.listInsert.element]!]) ?? count + 1;
@@ -234,13 +259,8 @@ export const listRemove: Execute = (space, { keys, values, numbers }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
   const count = numbers[At.listRemove.count]!;
-  const ranges: Range[] = [];
-  for (const rank of list.find(values[At.listRemove.element]!, count < 0)) {
-    ranges.push([rank, rank + 1]);
-    if (ranges.length === Math.abs(count)) break;
-    if (list.isLarge && ranges.length > touchedMax) return tooMany;
-  }
-  return list.splice(count < 0 ? ranges.reverse() : ranges) ?? ranges.length;
+  const ranks = list.find(values[At.listRemove.element]!, count < 0, Math.abs(count) || membersMax);
+  return list.splice(rangesOf(count < 0 ? ranks.reverse() : ranks)) ?? ranks.length;
 };
 
 /** LPOS. Returns the indexes of the matches. */
@@ -250,15 +270,12 @@ export const listFind: Execute = (space, { keys, values, numbers }) => {
   const from = numbers[At.listFind.rank]!;
   const count = numbers[At.listFind.count]!;
   const seenMax = numbers[At.listFind.seenMax]!;
-  const ranks: number[] = [];
-  let passed = 1;
-  for (const rank of list.find(values[At.listFind.element]!, from < 0, seenMax || undefined)) {
-    if (passed++ < Math.abs(from)) continue;
-    ranks.push(rank);
-    if (ranks.length === count) break;
-    if (ranks.length > answerMembersMax) return tooMany;
-  }
-  return ranks;
+  const skipped = Math.abs(from) - 1;
+  const wanted = skipped + Math.min(count || membersMax, answerMembersMax + 1);
+  const ranks = list
+    .find(values[At.listFind.element]!, from < 0, wanted, seenMax || undefined)
+    .slice(skipped);
+  return ranks.length > answerMembersMax ? tooMany : ranks;
 };
 
 /**

@@ -80,7 +80,7 @@ function takeFrom(large: Large, key: Key, operation: Operation): Result {
   if (!(members instanceof Span)) return members;
   if (isAll) space.delete(key);
   else if (end > first) {
-    ranks.remove(first, end - first);
+    ranks.remove([[first, end]]);
     const names: Span[] = [];
     const all = new PackedCursor(Type.sortedSet, members);
     while (all.next()) names.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));

@@ -3,7 +3,7 @@ import { At } from "../../../../engine/arguments/fields.ts";
 import { columnOf } from "../../../../engine/keyspace/hash-columns.ts";
 import { Code, type CodeOf, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
 import { answerMembersMax, countOf, PackedCursor, tooMany } from "../../../../engine/keyspace/packed.ts";
-import type { Result } from "../../../../engine/keyspace/result.ts";
+import { isOverLimit, type Result } from "../../../../engine/keyspace/result.ts";
 import { touchedMax } from "../../../../engine/operations/types/large.ts";
 import { drawnMax } from "../../../../engine/operations/types/random-members.ts";
 import { RangeFlag, ranksIn } from "../../../../engine/operations/types/sorted-ranges.ts";
@@ -12,7 +12,7 @@ import { Span, spanOf } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";
 import { ask, ChunkWriter, checked, type Steps } from "../../../execution/steps.ts";
 import type { Chunking } from "./chunked.ts";
-import { countMembers, eachPage, joinPages, Pager, pageMembers, pagesOf } from "./pages.ts";
+import { countMembers, eachPage, joinPages, Pager, pagesOf } from "./pages.ts";
 import { storePages } from "./replacement.ts";
 
 function sizeOf({ keys }: Operation, type: number): Steps<number> {
@@ -107,10 +107,16 @@ export const listRemovals: Chunking = {
     const given = remove.numbers[At.listRemove.count]!;
     const total = Math.abs(given) || Number.POSITIVE_INFINITY;
     const writer = new ChunkWriter();
-    for (let removed = 0; ;) {
-      const count = Math.min(total - removed, pageMembers);
+    // Each chunk searches from the list's end again, so chunks are as large as the owner accepts.
+    for (let removed = 0, countMax = 64 * touchedMax; ;) {
+      const count = Math.min(total - removed, countMax);
       const numbers = remove.numbers.with(At.listRemove.count, given < 0 ? -count : count);
-      const found = yield* checked<number>(yield* writer.write({ ...remove, numbers }));
+      const result = yield* writer.write({ ...remove, numbers });
+      if (isOverLimit(result) && count > touchedMax) {
+        countMax /= 4;
+        continue;
+      }
+      const found = yield* checked<number>(result);
       removed += found;
       if (found < count || removed === total) return removed;
     }
