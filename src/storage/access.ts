@@ -4,7 +4,7 @@ import { initialFrequencyOf } from "./counter-evictor.ts";
 import { databaseOf, isBackedKey } from "./databases.ts";
 import type { Entries } from "./entries.ts";
 import type { Evictor } from "./evictor.ts";
-import { Flag, hasIdleAt, isLarge, opaqueFlags, staleMsAt, tagsAt, timeBytes } from "./extension.ts";
+import { Flag, hasIdleAt, isLarge, isTimed, opaqueFlags, staleMsAt, tagsAt, timeBytes } from "./extension.ts";
 import { hashOf } from "./hash.ts";
 import { digitsMax, minus, smallIntegerAt, zero } from "./integer.ts";
 import { type Invalidations, Verdict } from "./invalidations.ts";
@@ -25,8 +25,9 @@ import {
   writeVersion,
 } from "./record.ts";
 import { type LogQueue, Queue, type Segments } from "./segments.ts";
-import { copyBytes, type Key, Span } from "./span.ts";
+import { copyBytes, type Key, Span, spanOf } from "./span.ts";
 
+const nothing = new Span();
 /** The longest extension that {@link Access.add} copies. */
 const keptExtensionBytesMax = 32;
 
@@ -217,14 +218,16 @@ export class Access {
 
   /**
    * Returns the reference of the key's record, or 0, and points `value` at its value without the extension.
-   * The span is valid until the store changes. Counts as an access.
+   * The span is valid until the store changes. Counts as an access. A hash with field expiry is read in parts, so
+   * its span is empty.
    */
   get(hash: number, key: Key, nowMs: number, value: Span): number {
     const ref = this.locate(hash, key);
     if (ref === 0 || this.isExpired(ref, nowMs)) return 0;
     this.use(ref);
     this.flags = this.flagsOf(ref);
-    this.valueInto(value, ref).from += this.flags & Flag.length;
+    if (isTimed(this.flags)) value.of(nothing.bytes);
+    else this.valueInto(value, ref).from += this.flags & Flag.length;
     return ref;
   }
 
@@ -444,9 +447,34 @@ export class Access {
       writeVersion(segments.bytesOf(ref), segments.placeOf(ref), version);
       return;
     }
+    this.#splice(ref, place, removed, bytes, version, this.expiresAtMs(ref));
+  }
+
+  /** Adds or removes the expiry of the record that was found last, which changes its size. */
+  toggleExpiry(hash: number, ref: number, key: Span, expiresAtMs: number, version: number): void {
+    const { segments } = this;
+    if ((segments.bytesOf(ref)[segments.placeOf(ref)]! & Mark.own) === 0) {
+      // The view of the old value stays valid, because its record is killed only after the new one is written.
+      this.store(hash, ref, key, spanOf(segments.valueOf(ref)), expiresAtMs, version, this.flagsOf(ref));
+      return;
+    }
+    this.#entries.countIn(this.#entries.databaseAt(ref), 0, expiresAtMs === 0 ? -1 : 1);
+    this.use(ref);
+    this.#splice(ref, this.valueBytes(ref), 0, nothing, version, expiresAtMs);
+  }
+
+  /** Gives the large entry that was found last a new record, which keeps the full segments before `place`. */
+  #splice(
+    ref: number,
+    place: number,
+    removed: number,
+    bytes: Span,
+    version: number,
+    expiresAtMs: number,
+  ): void {
     const { exemptions } = this.#entries;
     const exemptBytes = exemptions.sizeBytesOf(ref);
-    const moved = segments.splice(ref, place, removed, bytes, version);
+    const moved = this.segments.splice(ref, place, removed, bytes, version, expiresAtMs);
     this.index.replace(moved);
     exemptions.resized(moved, exemptBytes);
     this.#compactor.step(compactPerWrite);

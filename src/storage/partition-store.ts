@@ -302,9 +302,7 @@ export class PartitionStore {
     const bytes = segments.bytesOf(ref);
     const at = segments.placeOf(ref);
     if (((bytes[at]! & Mark.expires) !== 0) !== (expiresAtMs !== 0)) {
-      // The view of the old value stays valid, because its record is killed only after the new one is
-      // written.
-      this.#store(hash, ref, key, segments.valueOf(ref), expiresAtMs, version, flagsAt(bytes, at));
+      this.access.toggleExpiry(hash, ref, keySpan.of(key), expiresAtMs, version);
       return true;
     }
     writeVersion(bytes, at, version);

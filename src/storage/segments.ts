@@ -239,7 +239,14 @@ export class Segments {
    * Puts `patch` in place of `removed` bytes of a large entry's value, which must stay large. The full segments before
    * `place` are kept, so growth at the end doesn't copy the value. Returns the new record; the old one is dead.
    */
-  splice(ref: number, place: number, removed: number, patch: Span, version: number): number {
+  splice(
+    ref: number,
+    place: number,
+    removed: number,
+    patch: Span,
+    version: number,
+    expiresAtMs: number,
+  ): number {
     const old = this.segmentOf(ref);
     const { bytes } = old;
     const at = placeInSegment(ref);
@@ -256,7 +263,7 @@ export class Segments {
       this.#gather(bytes, at, from + removed, keyLength + before),
     ]);
     const own = [...numbers.slice(0, kept), ...this.#writeOwn(new Span(), spanOf(tail), kept)];
-    const [expiresAtMs, flags] = [expiresAtMsAt(bytes, at), flagsAt(bytes, at)];
+    const flags = flagsAt(bytes, at);
     const marks = marksOf(keyLength, length, expiresAtMs, flags) | (bytes[at]! & (Mark.frequency | Mark.own));
     const sizeBytes = recordBytesOf(marks, 4, own.length * 4);
     const segment = this.#reserve(old.queue as LogQueue, sizeBytes);

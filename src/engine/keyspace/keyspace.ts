@@ -32,6 +32,7 @@ import {
 } from "./effects.ts";
 import { Compression, Entry, flagsBytes, plainOf } from "./entry.ts";
 import { ttlMsAt } from "./expiry.ts";
+import { FieldIndexes } from "./field-index/field-indexes.ts";
 import { dropFragments, isReserved } from "./fragments.ts";
 import { nameOf } from "./key-name.ts";
 import type { Operation } from "./operation.ts";
@@ -40,7 +41,7 @@ import { hasSchemaTagAt } from "./reserved-tags.ts";
 import type { Result } from "./result.ts";
 import { ScriptClock } from "./script-clock.ts";
 import { type Load, SingleFlight, type Waiter } from "./single-flight.ts";
-import { withKeyExpiry } from "./timed-hash.ts";
+import { TimedEntry, TimedHash, withKeyExpiry } from "./timed-hash.ts";
 import { type TurnRequest, Turns } from "./turns.ts";
 import type { UndoLog } from "./undo-log.ts";
 
@@ -95,6 +96,7 @@ export class Keyspace {
   readonly loads = new SingleFlight();
   readonly turns = new Turns();
   readonly absent = new AbsentKeys();
+  readonly fieldIndexes = new FieldIndexes();
   readonly scriptClock = new ScriptClock();
   /** The owning node. */
   host: KeyspaceHost | undefined;
@@ -183,7 +185,7 @@ export class Keyspace {
 
   /**
    * Returns the value, or null. Counts as a hit or miss and as an access. The span is valid until the next
-   * lookup or change.
+   * lookup or change. It is empty for a hash with field expiry, which is read through a `TimedEntry`.
    */
   read(key: Key): Span | null {
     const { access } = this.store;
@@ -339,7 +341,9 @@ export class Keyspace {
     this.undo?.save(key);
     this.#dropFragments(key);
     const stored = new Span().of(value, flagsBytes);
-    this.store.access.set(this.hash(key), key, stored, expiresAtMs, this.version, value.readUInt32BE(0));
+    const flags = value.readUInt32BE(0);
+    if (isTimed(flags)) this.fieldIndexes.delete(nameOf(key));
+    this.store.access.set(this.hash(key), key, stored, expiresAtMs, this.version, flags);
     this.changed(EffectKind.setFlagged, key, spanOf(value), expiresAtMs);
   }
 
@@ -384,8 +388,8 @@ export class Keyspace {
     return length - extensionBytes;
   }
 
-  /** Applies patches to an entry's value, one after the other, as one keyspace event. */
-  patchEach(key: Key, patches: readonly Patch[]): void {
+  /** Applies patches to an entry's value, one after the other, as one keyspace event. `endsAtMs`: its new removal time. */
+  patchEach(key: Key, patches: readonly Patch[], endsAtMs?: number): void {
     const entry = patches.length > 1 ? this.peek(key)! : undefined;
     // With sliding expiry, each patch would store the whole value.
     if (entry !== undefined && entry.extension.idleMs !== 0) {
@@ -397,6 +401,7 @@ export class Keyspace {
       this.patch(key, place, removed, spanOf(bytes));
       this.by = undefined;
     }
+    if (endsAtMs !== undefined && endsAtMs !== this.peek(key)!.endsAtMs) this.retime(key, endsAtMs);
     this.by = by;
   }
 
@@ -436,8 +441,12 @@ export class Keyspace {
     const entry = this.peek(key);
     if (entry === undefined) return false;
     if (isTimed(entry.flags)) {
-      const { value, endsAtMs } = withKeyExpiry(spanOf(entry.stored), expiresAtMs);
-      this.setFlagged(key, value, endsAtMs);
+      const timed = new TimedEntry(this, key);
+      if (timed.mayPatch([])) timed.patch([], new TimedHash(expiresAtMs));
+      else {
+        const { value, endsAtMs } = withKeyExpiry(timed.whole(), expiresAtMs, this.nowMs).stored();
+        this.setFlagged(key, value, endsAtMs);
+      }
       return true;
     }
     if (entry.flags !== 0 && entry.extension.idleMs !== 0) {

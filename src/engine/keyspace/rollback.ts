@@ -69,6 +69,7 @@ export class Savepoint {
     this.release();
     if (!this.#log.isComplete) return false;
     const space = this.#space;
+    space.fieldIndexes.clear();
     for (const image of this.#log.images) restore(space, image, image.version);
     for (const { key, place, added, bytes, expiresAtMs, version } of this.#log.reversals!.reverse()) {
       space.store.patch(key.buffer, place, added, bytes, version);
@@ -88,6 +89,7 @@ const pagesLeft = new WeakMap<UndoLog, Iterator<readonly Image[], readonly Image
 /** Undoes replicated changes with a new write. A log of more than `pageKeys` entries takes several calls. */
 export function compensate(space: Keyspace, log: UndoLog, pageKeys = Number.POSITIVE_INFINITY): Compensated {
   if (!log.isComplete) return Compensated.impossible;
+  space.fieldIndexes.clear();
   const pages = pagesLeft.get(log) ?? pagesOf(space.store, log, pageKeys);
   const { done, value: images } = pages.next();
   if (done) pagesLeft.delete(log);

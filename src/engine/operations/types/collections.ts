@@ -16,7 +16,7 @@ import {
   tooMany,
 } from "../../keyspace/packed.ts";
 import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
-import { liveFieldsOf } from "../../keyspace/timed-hash.ts";
+import { liveFieldsOf, TimedEntry } from "../../keyspace/timed-hash.ts";
 import { removeTimed } from "./field-expiry.ts";
 import { changeEach, Large, readEach, touchedMax, wholeOf } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -24,21 +24,29 @@ import type { Execute } from "./strings.ts";
 const edit = new Edit();
 const nothing: Span = new Span();
 const changed = new Span();
+const noNames: readonly Span[] = [];
 
 /**
  * The packed collection at the key, valid until the next lookup or change. Empty if the key is missing, and
  * undefined if it has another type. For a large collection (`Keyspace.isLarge`), this is only the head.
+ * For a hash with field expiry (`Keyspace.isTimed`), fields other than `names` may be left out.
  */
-export function collectionOf(space: Keyspace, key: Key, type: number): Span | undefined {
+export function collectionOf(
+  space: Keyspace,
+  key: Key,
+  type: number,
+  names: readonly Span[] = noNames,
+): Span | undefined {
   const value = space.read(key);
   if (value === null) return nothing;
   if (space.type !== type) return undefined;
-  return space.isTimed ? liveFieldsOf(value, space.nowMs) : value;
+  if (!space.isTimed || names.length === 0) return value;
+  return liveFieldsOf(new TimedEntry(space, key).with(names), space.nowMs);
 }
 
 /** Like {@link collectionOf}, but for a large collection returns the fragment that would hold `name`. */
 export function collectionWith(space: Keyspace, key: Key, type: number, name: Span): Span | undefined {
-  const found = collectionOf(space, key, type);
+  const found = collectionOf(space, key, type, [name]);
   return found !== undefined && space.isLarge ? Large.of(space, key, type, found).with(name) : found;
 }
 
@@ -97,19 +105,22 @@ export function change(
 /** Returns all members, packed; empty if the key is missing. */
 export const members: Execute = (space, { keys, flags }) => {
   const found = collectionOf(space, keys[0]!, flags);
-  return found === undefined ? wrongType : wholeOf(space, keys[0]!, flags, found);
+  if (found === undefined) return wrongType;
+  if (space.isTimed) return liveFieldsOf(new TimedEntry(space, keys[0]!).whole(), space.nowMs);
+  return wholeOf(space, keys[0]!, flags, found);
 };
 
 export const countMembers: Execute = (space, { keys, flags }) => {
   const found = collectionOf(space, keys[0]!, flags);
   if (found === undefined) return wrongType;
+  if (space.isTimed) return new TimedEntry(space, keys[0]!).count;
   return space.isLarge ? Large.of(space, keys[0]!, flags, found).head.count : countOf(flags, found);
 };
 
 /** Returns 1 for each name that is a member, else 0. */
 export const hasMembers: Execute = (space, operation) => {
   const { keys, values, flags } = operation;
-  const found = collectionOf(space, keys[0]!, flags);
+  const found = collectionOf(space, keys[0]!, flags, values);
   if (found === undefined) return wrongType;
   if (space.isLarge) return readEach(Large.of(space, keys[0]!, flags, found), hasMembers, operation);
   const names = new Names(values, space.store.seed);
@@ -138,7 +149,7 @@ export const removeMembers: Execute = (space, operation) => {
   }
   const names = new Names(values, space.store.seed);
   const { count } = names;
-  if (space.isTimed) return count - removeTimed(space, keys[0]!, names);
+  if (space.isTimed) return count - removeTimed(space, keys[0]!, names, values);
   const all = new PackedCursor(flags, found);
   edit.of(found);
   let left = count;

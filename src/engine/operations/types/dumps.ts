@@ -19,8 +19,9 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { compareNames, Names } from "../../keyspace/names.ts";
 import { PackedCursor, storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { type Failure, ok } from "../../keyspace/result.ts";
-import { fieldsOf, TimedHash } from "../../keyspace/timed-hash.ts";
+import { fieldsOf, TimedEntry, withKeyExpiry } from "../../keyspace/timed-hash.ts";
 import { storeCollection } from "./collections.ts";
+import { storeHash } from "./field-expiry.ts";
 import { replaces } from "./keys.ts";
 import { wholeOf } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -40,14 +41,15 @@ export const restoredMembersMax = 65_536;
 export const dump: Execute = (space, { keys }) => {
   const found = space.read(keys[0]!);
   if (found === null) return null;
-  const value = wholeOf(space, keys[0]!, space.type, found);
+  // The expiry of the key isn't part of its value.
+  const value = space.isTimed
+    ? withKeyExpiry(new TimedEntry(space, keys[0]!).whole(), 0, space.nowMs).value
+    : wholeOf(space, keys[0]!, space.type, found);
   if (!(value instanceof Span)) return value;
   const bytes = Buffer.allocUnsafe(headerBytes + value.length);
   bytes[checksumBytes] = version;
   bytes[checksumBytes + 1] = space.isTimed ? timedHash : space.type;
   bytes.set(value.buffer, headerBytes);
-  // The expiry of the key isn't part of its value.
-  if (space.isTimed) bytes.fill(0, headerBytes, headerBytes + timeBytes);
   bytes.writeUInt32BE(crc32(bytes.subarray(checksumBytes)), 0);
   return spanOf(bytes);
 };
@@ -72,13 +74,7 @@ export const restore: Execute = (space, { keys, values, numbers, flags }) => {
   if (type !== timedHash) {
     return storeCollection(space, key, type, body, expiresAtMs) ?? ok;
   }
-  const hash = new TimedHash(expiresAtMs);
-  const fields = fieldsOf(body);
-  while (fields.next()) if (!fields.isExpired(space.nowMs)) hash.keep(fields, fields.expiresAtMs);
-  const { value, endsAtMs } = hash.stored();
-  if (hash.count === 0) space.delete(key);
-  else space.setFlagged(key, value, endsAtMs);
-  return ok;
+  return storeHash(space, key, withKeyExpiry(body, expiresAtMs, space.nowMs)) ?? ok;
 };
 
 export function contentOf({ buffer }: Span): { readonly type: number; readonly body: Span } {

@@ -17,6 +17,7 @@ import { At } from "../../arguments/fields.ts";
 import type { Bytes } from "../../arguments/layout.ts";
 import { Entry, flaggedBytes } from "../../keyspace/entry.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
+import { removedMs } from "../../keyspace/field-index/field-index.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
@@ -297,7 +298,7 @@ function store(
   const { staleMs, idleMs, plainBytes, tags } = given;
   if (isTimed(flags)) {
     // A hash with field expiry embeds its key's expiry and has no extension.
-    const timed = withKeyExpiry(spanOf(value), lifeEndsAtMs);
+    const timed = withKeyExpiry(spanOf(value), lifeEndsAtMs, removedMs).stored();
     space.setFlagged(key, timed.value, timed.endsAtMs);
     return;
   }

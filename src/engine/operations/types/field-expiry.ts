@@ -1,13 +1,16 @@
 /** Hash field expiry: setting and reading it, and changing hashes that use it. */
 import { isTimed, Type } from "../../../storage/extension.ts";
-import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { type Key, Span } from "../../../storage/span.ts";
 import { At } from "../../arguments/fields.ts";
+import { flagsBytes } from "../../keyspace/entry.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
+import { removedMs } from "../../keyspace/field-index/field-index.ts";
+import { fragmentation } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
-import { PackedCursor, storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
+import { PackedCursor, storedBytesMax, storeRefusal, tooLarge } from "../../keyspace/packed.ts";
 import { type Failure, wrongType } from "../../keyspace/result.ts";
-import { fieldsOf, TimedHash } from "../../keyspace/timed-hash.ts";
+import { fieldsOf, TimedEntry, TimedHash } from "../../keyspace/timed-hash.ts";
 import { asTime, ExpireFlag } from "./keys.ts";
 import { Large, readEach, touchedMax, wholeOf } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -23,6 +26,8 @@ const noExpiry = -1;
 const refused = 0;
 const done = 1;
 const removed = 2;
+
+const nothing = new Span();
 
 /**
  * Flags: {@link ExpireFlag} or {@link persists}.
@@ -41,7 +46,7 @@ export const hashExpire: Execute = (space, operation) => {
   }
   const found = wholeOf(space, keys[0]!, Type.hash, value, storedBytesMax);
   if (!(found instanceof Span)) return tooLarge;
-  const fields = new Fields(found, space);
+  const fields = new ChangedFields(space, keys[0]!, found, values);
   const names = new Names(values, space.store.seed);
   const before = expiriesOf(fields, names);
   const after = [...before];
@@ -57,13 +62,13 @@ export const hashExpire: Execute = (space, operation) => {
     if (results.includes(done)) space.signal(keys[0]!);
     return results;
   }
-  const hash = new TimedHash(space.peek(keys[0]!)!.expiresAtMs);
+  const hash = fields.begin();
   fields.each((all, current) => {
     const i = names.indexOf(all.bytes, all.nameFrom, all.nameTo);
     const expiry = i < 0 ? current : after[i];
     if (expiry !== undefined) hash.keep(all, expiry);
   });
-  return store(space, keys[0]!, hash, found.length) ?? results;
+  return fields.store(hash) ?? results;
 };
 
 /** The result code for one field. `before` is its current expiry: 0 for none, undefined if the field is missing. */
@@ -89,7 +94,10 @@ export const hashExpiry: Execute = (space, operation) => {
   if (space.type !== Type.hash) return wrongType;
   if (space.isLarge) return readEach(Large.of(space, keys[0]!, Type.hash, found), hashExpiry, operation);
   const names = new Names(values, space.store.seed);
-  const expiries = expiriesOf(new Fields(found, space), names);
+  const expiries = expiriesOf(
+    new Fields(space.isTimed ? new TimedEntry(space, keys[0]!).with(values) : found, space),
+    names,
+  );
   return values.map(({ bytes, from, to }) => {
     const expiresAtMs = expiries[names.indexOf(bytes, from, to)];
     if (expiresAtMs === undefined) return noField;
@@ -103,12 +111,9 @@ const nearestExpiries: Execute = (space, { keys }) => {
   const { access } = space.store;
   const ref = access.find(space.hash(keys[0]!), keys[0]!, space.nowMs);
   if (ref === 0 || !isTimed(access.flagsOf(ref))) return [noExpiry, noExpiry];
-  let agoMs = Number.POSITIVE_INFINITY;
-  let leftMs = Number.POSITIVE_INFINITY;
-  for (const all = fieldsOf(spanOf(space.peek(keys[0]!)!.stored)); all.next();) {
-    if (all.isExpired(space.nowMs)) agoMs = Math.min(agoMs, Math.floor(space.nowMs - all.expiresAtMs));
-    else if (all.expiresAtMs !== 0) leftMs = Math.min(leftMs, Math.ceil(all.expiresAtMs - space.nowMs));
-  }
+  const { expiredMs, nextMs } = new TimedEntry(space, keys[0]!).index.recount(space.nowMs);
+  const agoMs = expiredMs === removedMs ? Number.POSITIVE_INFINITY : Math.floor(space.nowMs - expiredMs);
+  const leftMs = Math.ceil(nextMs - space.nowMs);
   return [agoMs, leftMs].map((ms) => (Number.isFinite(ms) ? ms : noExpiry));
 };
 
@@ -146,26 +151,68 @@ class Fields {
   }
 }
 
-/** Stores the hash, or deletes it if it is empty. Returns a failure if it would grow too large. */
-function store(space: Keyspace, key: Key, hash: TimedHash, beforeBytes: number): Failure | undefined {
-  if (hash.sizeBytes > storedBytesMax && hash.sizeBytes > beforeBytes) return tooLarge;
+/** The fields that a write has to copy into a new hash: all of them or, if the entry can be patched, only those named. */
+class ChangedFields extends Fields {
+  readonly #space: Keyspace;
+  readonly #key: Key;
+  readonly #names: readonly Span[];
+  readonly #patched: TimedEntry | undefined;
+  readonly #beforeBytes: number;
+
+  /** `found` is the hash that was looked up last, unless that has field expiry. `values` are the bytes to be stored. */
+  constructor(space: Keyspace, key: Key, found: Span, names: readonly Span[], values?: readonly Span[]) {
+    const timed = space.isTimed ? new TimedEntry(space, key) : undefined;
+    const patched = timed?.mayPatch(names, values) ? timed : undefined;
+    super(patched?.with(names) ?? timed?.whole() ?? found, space);
+    this.#space = space;
+    this.#key = key;
+    this.#names = names;
+    this.#patched = patched;
+    this.#beforeBytes = timed?.sizeBytes ?? found.length;
+  }
+
+  /** An empty hash with the key's expiry. */
+  begin(): TimedHash {
+    return new TimedHash(this.#space.peek(this.#key)!.expiresAtMs);
+  }
+
+  /** Stores the hash in place of these fields. Returns a failure if the entry would grow too large. */
+  store(hash: TimedHash): Failure | undefined {
+    if (this.#patched === undefined) {
+      const isTooLarge = hash.hasExpiries && hash.sizeBytes > Math.max(storedBytesMax, this.#beforeBytes);
+      return isTooLarge ? tooLarge : storeHash(this.#space, this.#key, hash, this.#beforeBytes);
+    }
+    this.#patched.patch(this.#names, hash);
+    return undefined;
+  }
+}
+
+/** Stores the whole hash, or deletes it if it is empty. Without field expiry it is an ordinary one, which may be large. */
+export function storeHash(space: Keyspace, key: Key, hash: TimedHash, beforeBytes = 0): Failure | undefined {
   const { value, endsAtMs } = hash.stored();
-  if (hash.count === 0) space.delete(key);
-  else space.setFlagged(key, value, endsAtMs);
+  const fields = new Span().of(value, flagsBytes);
+  const refusal =
+    !hash.hasExpiries && hash.sizeBytes - beforeBytes > storedBytesMax
+      ? storeRefusal(Type.hash, fields)
+      : undefined;
+  if (refusal !== undefined) return refusal;
+  if (hash.count === 0 || (endsAtMs !== 0 && endsAtMs <= space.nowMs)) space.delete(key);
+  else if (hash.hasExpiries || fields.length <= fragmentation.packedBytesMax)
+    space.setFlagged(key, value, endsAtMs);
+  else Large.store(space, key, Type.hash, fields, endsAtMs);
   return undefined;
 }
 
 /** Removes fields from the hash that was looked up last, which must use field expiry. Returns how many were missing. */
-export function removeTimed(space: Keyspace, key: Key, names: Names): number {
-  const entry = space.peek(key)!;
-  const found = spanOf(entry.stored);
-  const hash = new TimedHash(entry.expiresAtMs);
+export function removeTimed(space: Keyspace, key: Key, names: Names, values: readonly Span[]): number {
+  const fields = new ChangedFields(space, key, nothing, values);
+  const hash = fields.begin();
   let left = names.count;
-  new Fields(found, space).each((all, expiresAtMs) => {
+  fields.each((all, expiresAtMs) => {
     if (names.indexOf(all.bytes, all.nameFrom, all.nameTo) < 0) hash.keep(all, expiresAtMs);
     else left--;
   });
-  store(space, key, hash, found.length);
+  if (left < names.count) fields.store(hash);
   return left;
 }
 
@@ -183,12 +230,12 @@ export function setTimed(
   values: readonly Span[],
   { onlyIfNew, keepsExpiry }: SetOptions,
 ): number | Failure {
-  const entry = space.peek(key)!;
-  const found = spanOf(entry.stored);
-  const hash = new TimedHash(entry.expiresAtMs);
+  const names = values.filter((_, i) => i % 2 === 0);
+  const changed = new ChangedFields(space, key, nothing, names, values);
+  const hash = changed.begin();
   const { last } = fields;
   let added = fields.count;
-  new Fields(found, space).each((all, expiresAtMs) => {
+  changed.each((all, expiresAtMs) => {
     const i = fields.indexOf(all.bytes, all.nameFrom, all.nameTo);
     if (i < 0) {
       hash.keep(all, expiresAtMs);
@@ -203,5 +250,5 @@ export function setTimed(
   for (let i = 0; i < fields.length; i++) {
     if (last[i]! >= 0) hash.add(fields.at(i), values[2 * last[i]! + 1]!, 0);
   }
-  return store(space, key, hash, found.length) ?? added;
+  return changed.store(hash) ?? added;
 }

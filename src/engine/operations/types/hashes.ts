@@ -92,7 +92,7 @@ function fieldOf(space: Keyspace, key: Key, field: Span): Span | Failure | null 
 /** Returns the value of each field, or null. */
 export const hashGetEach: Execute = (space, operation) => {
   const { keys, values } = operation;
-  const found = collectionOf(space, keys[0]!, Type.hash);
+  const found = collectionOf(space, keys[0]!, Type.hash, values);
   if (found === undefined) return wrongType;
   if (space.isLarge) return readEach(Large.of(space, keys[0]!, Type.hash, found), hashGetEach, operation);
   const fields = new Names(values, space.store.seed);

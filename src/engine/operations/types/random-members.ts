@@ -5,6 +5,7 @@ import { At } from "../../arguments/fields.ts";
 import { inRedisOrder } from "../../keyspace/integer-sets.ts";
 import { answerBytesMaxOf, answerMembersMax, offsetsOf, tooMany } from "../../keyspace/packed.ts";
 import { type Failure, wrongType } from "../../keyspace/result.ts";
+import { liveFieldsOf, TimedEntry } from "../../keyspace/timed-hash.ts";
 import { collectionOf } from "./collections.ts";
 import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -22,8 +23,24 @@ export const randomMembers: Execute = (space, { keys, numbers, flags }) => {
   const count = numbers[At.randomMembers.count]!;
   const seed = numbers[At.randomMembers.seed]!;
   if (space.isLarge) return drawFrom(Large.of(space, keys[0]!, flags, found), count, seed);
+  if (space.isTimed) return drawTimed(new TimedEntry(space, keys[0]!), space.nowMs, count, seed);
   return choose(flags, found, count, seed);
 };
+
+/** Like {@link drawFrom}, for a hash with field expiry. */
+function drawTimed(timed: TimedEntry, nowMs: number, count: number, seed: number): Span | Failure {
+  if (2 * Math.abs(count) >= timed.count)
+    return choose(Type.hash, liveFieldsOf(timed.whole(), nowMs), count, seed);
+  const { index } = timed;
+  const next = seededRandom(seed);
+  const slots: number[] = [];
+  const seen = new Set<number>();
+  while (slots.length < Math.abs(count)) {
+    const slot = next(index.length);
+    if (index.isLive(slot, nowMs) && (count < 0 || seen.size < seen.add(slot).size)) slots.push(slot);
+  }
+  return liveFieldsOf(timed.at(slots), nowMs);
+}
 
 function choose(type: number, found: Span, count: number, seed: number): Span | Failure {
   const offsets = offsetsOf(type, found);

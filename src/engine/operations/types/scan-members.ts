@@ -11,7 +11,7 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import type { Operation } from "../../keyspace/operation.ts";
 import { countOf, PackedCursor } from "../../keyspace/packed.ts";
 import { type Failure, isFailure, wrongType } from "../../keyspace/result.ts";
-import { liveFieldsOf } from "../../keyspace/timed-hash.ts";
+import { liveFieldsOf, TimedEntry } from "../../keyspace/timed-hash.ts";
 import { collectionOf } from "./collections.ts";
 import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -48,13 +48,18 @@ function pageOf(space: Keyspace, { keys, numbers, values, flags }: Operation): P
   const wanted = numbers[At.scanMembers.count]!;
   const pattern = values[At.scanMembers.pattern]!.buffer;
   if (space.isLarge) return scanLarge(Large.of(space, keys[0]!, flags, found), cursor, wanted, pattern);
-  const count = countOf(flags, found);
+  const timed = space.isTimed ? new TimedEntry(space, keys[0]!) : undefined;
+  const count = timed?.count ?? countOf(flags, found);
   const pageMembers = Math.max(wanted, pageMembersMin, count / pagesMax);
-  const pages = Math.ceil(Math.max(count / pageMembers, globWork(pattern, found.length) / workMax, 1));
-  if (pages === 1 && pattern.length === 0) return [0, found];
+  const work = globWork(pattern, timed?.sizeBytes ?? found.length);
+  const pages = Math.ceil(Math.max(count / pageMembers, work / workMax, 1));
   const [first, next] =
     pages === 1 ? [0, hashes] : [cursor, Math.min(cursor + Math.ceil(hashes / pages), hashes)];
-  const all = new PackedCursor(flags, found);
+  const members = timed
+    ? liveFieldsOf(pages === 1 ? timed.whole() : timed.between(first, next), space.nowMs)
+    : found;
+  if (pages === 1 && pattern.length === 0) return [0, members];
+  const all = new PackedCursor(flags, members);
   const matches = globOf(pattern);
   const parts: Uint8Array[] = [];
   while (all.next()) {
@@ -97,7 +102,9 @@ export const encoding: Execute = (space, { keys }) => {
     return { word: members === undefined ? tableNameOf(type) : encodingOfMembers(type, members) };
   }
   if (!space.isTimed) return { word: encodingOfMembers(type, value) };
-  const word = encodingOfMembers(type, liveFieldsOf(value, space.nowMs));
+  const timed = new TimedEntry(space, keys[0]!);
+  if (timed.count > 512) return { word: tableNameOf(type) };
+  const word = encodingOfMembers(type, liveFieldsOf(timed.whole(), space.nowMs));
   return { word: word === "listpack" ? "listpackex" : word };
 };
 
