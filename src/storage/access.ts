@@ -463,7 +463,7 @@ export class Access {
     this.#splice(ref, this.valueBytes(ref), 0, nothing, version, expiresAtMs);
   }
 
-  /** Gives the large entry that was found last a new record, which keeps the full segments before `place`. */
+  /** Gives the large entry that was found last a new record, which can keep the segments before `place`. */
   #splice(
     ref: number,
     place: number,

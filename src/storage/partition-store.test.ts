@@ -1,6 +1,6 @@
 import { strictEqual } from "node:assert/strict";
 import * as fc from "fast-check";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { CheckedStore, checkMemory } from "../../tests/storage/checked-store.ts";
 import type { EvictionPolicy } from "../config/config.ts";
 import { Flag } from "./extension.ts";
@@ -243,6 +243,19 @@ test("the largest key with a 16 MiB value gets its own blocks and is read back i
     expect(store.delete(name, 6)).toBe(true);
     expect(store.allocatedBytes).toBe(0);
   }
+});
+
+test("appending to a large entry, or adding or removing its expiry, copies only its end", () => {
+  const store = newStore();
+  const [key, value, tail] = [Buffer.from("k"), Buffer.alloc(250_000, "abc"), Buffer.from("tail")];
+  store.set(key, value, 0);
+  const taken = vi.spyOn(StoreMemory.prototype, "take");
+  onTestFinished(() => taken.mockRestore());
+  store.patch(key, value.length, 0, tail, 1);
+  for (const expiresAtMs of [5_000, 0, 9_000]) store.touch(key, expiresAtMs, 1_000);
+  expect(taken.mock.calls.reduce((sum, [sizeBytes]) => sum + sizeBytes, 0)).toBeLessThan(8_000);
+  expect(store.peek(key, 8_999)?.value.equals(Buffer.concat([value, tail]))).toBe(true);
+  expect([store.peek(key, 9_000), store.sizeWithTtl]).toEqual([undefined, 1]);
 });
 
 test("an oversized entry is rejected without changing the store", () => {

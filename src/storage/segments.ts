@@ -236,8 +236,8 @@ export class Segments {
   }
 
   /**
-   * Puts `patch` in place of `removed` bytes of a large entry's value, which must stay large. The full segments before
-   * `place` are kept, so growth at the end doesn't copy the value. Returns the new record; the old one is dead.
+   * Puts `patch` in place of `removed` bytes of a large entry's value, which must stay large. The segments before
+   * `place` are kept if a new entry would have them too, so growth at the end doesn't copy the value. Returns the new record; the old one is dead.
    */
   splice(
     ref: number,
@@ -255,10 +255,14 @@ export class Segments {
     const length = before - removed + patch.length;
     const from = keyLength + place;
     const numbers = Array.from({ length: ownSegmentsAt(bytes, at) }, (_, i) => ownSegmentAt(bytes, at, i));
-    let kept = Math.floor(from / this.sizeBytesMax);
-    while (kept > 0 && this.#segments[numbers[kept - 1]!]!.usedBytes < this.sizeBytesMax) kept--;
+    let [kept, keptBytes] = [0, 0];
+    for (; kept < numbers.length; kept++) {
+      const { usedBytes } = this.#segments[numbers[kept]!]!;
+      if (keptBytes + usedBytes > from || usedBytes !== this.#blockFor(keyLength + length - keptBytes)) break;
+      keptBytes += usedBytes;
+    }
     const tail = Buffer.concat([
-      this.#gather(bytes, at, kept * this.sizeBytesMax, from),
+      this.#gather(bytes, at, keptBytes, from),
       patch.buffer,
       this.#gather(bytes, at, from + removed, keyLength + before),
     ]);
@@ -426,9 +430,7 @@ export class Segments {
       throw new RangeError(`an entry of ${contentBytes} bytes exceeds the segment limit`);
     }
     for (let from = 0; from < contentBytes;) {
-      const left = contentBytes - from;
-      const fitting = blockBytes.findLast((one) => one <= left && one <= this.sizeBytesMax);
-      const segment = this.#allocate(fitting ?? blockBytes[0], Queue.own);
+      const segment = this.#allocate(this.#blockFor(contentBytes - from), Queue.own);
       const to = Math.min(from + segment.bytes.length, contentBytes);
       if (from < key.length) segment.bytes.set(key.view(from, to), 0);
       const valueFrom = Math.max(from - key.length, 0);
@@ -439,6 +441,11 @@ export class Segments {
       from = to;
     }
     return numbers;
+  }
+
+  /** The size of a large entry's next segment, if this many of its bytes are left. */
+  #blockFor(leftBytes: number): number {
+    return blockBytes.findLast((one) => one <= leftBytes && one <= this.sizeBytesMax) ?? blockBytes[0];
   }
 
   /** A copy of a large entry's bytes `[from, to)`; the key comes first. */
