@@ -127,9 +127,10 @@ const cases = [
   custom(linear, "HSCAN, all pages", data.hash, 1_000, scanning("hscanStream")),
   custom(linear, "DUMP and RESTORE", data.hash, 1_000, async ({ redis, keys }) => redis.restore("target", 0, await redis.dumpBuffer(keys[0]), "REPLACE")),
   ...rows(flat, data.oneTtl, 1_000, ["HGET $key $member", "HSET $key $new 1; HDEL $key $new", "HLEN $key"]),
-  ...rows(flat, data.allTtls, 1_000, ["HGET $key $member", "HINCRBY $key $member 1", "HRANDFIELD $key 5", "HSCAN $key 0", "HEXPIRE $key 7200 FIELDS 1 $member", "HTTL $key FIELDS 1 $member", "HSETEX $key EX 7200 FIELDS 1 $member 1", "HGETEX $key EX 7200 FIELDS 1 $member"]),
+  ...rows(flat, data.allTtls, 1_000, ["HGET $key $member", "HINCRBY $key $member 1", "HRANDFIELD $key 5", "HEXPIRE $key 7200 FIELDS 1 $member", "HTTL $key FIELDS 1 $member", "HSETEX $key EX 7200 FIELDS 1 $member 1", "HGETEX $key EX 7200 FIELDS 1 $member"]),
   ...rows(linear, data.allTtls, 1_000, ["HGETALL $key"]),
-  custom(flat, "HSET, 300 pipelined", data.oneTtl, 2_000, pipelinedWrites),
+  custom(linear, "HSCAN, all pages", data.allTtls, 1_000, scanning("hscanStream")),
+  ...[data.hash, data.oneTtl].map((kind) => custom(flat, "HSET, 300 pipelined", kind, 2_000, pipelinedWrites)),
 
   ...rows(flat, data.list, 5_000, ["RPUSH $key $new; LPOP $key", "LPUSH $key $new; LTRIM $key 0 $n", "LINDEX $key $index", "LSET $key $index $new", "LRANGE $key 0 9", "LMOVE $key $other LEFT RIGHT", "RPUSH $key $new; LREM $key -1 $new"]),
   ...rows(linear, data.list, 5_000, ["LRANGE $key 0 -1", "RPUSH $new $members", "LPOS $key $member", "LINSERT $key BEFORE $member $new; LREM $key 1 $new", "LPOP $own $half", "LTRIM $own 0 9"]),

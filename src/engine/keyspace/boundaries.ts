@@ -5,6 +5,16 @@ import type { PackedCursor } from "./packed.ts";
 
 const other = new Span();
 
+export interface Scored {
+  readonly score: number;
+  readonly name: Span;
+}
+
+/** The order of a sorted set. */
+export function compareScored(a: Scored, b: Scored): number {
+  return a.score - b.score || compareNames(a.name, b.name);
+}
+
 /** A monotonic predicate over ordered members: once a member is after the boundary, so are all that follow. */
 export interface Boundary {
   /** All members with a lower score are before the boundary. */

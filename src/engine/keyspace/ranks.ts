@@ -12,7 +12,7 @@
 import { putUint32, uint32At } from "../../base/big-endian.ts";
 import { Type } from "../../storage/extension.ts";
 import { copyBytes, Span, spanOf } from "../../storage/span.ts";
-import { type Boundary, boundaryAt } from "./boundaries.ts";
+import { type Boundary, boundaryAt, compareScored, type Scored } from "./boundaries.ts";
 import { flagsBytes } from "./entry.ts";
 import {
   childBytes,
@@ -181,30 +181,81 @@ export class Ranks {
     return this.before(boundaryAt(score, name));
   }
 
-  add(score: number, name: Span): void {
-    const { path, leaf, place } = this.#seek(boundaryAt(score, name));
-    edit.of(nothing);
-    edit.putScore(score);
-    edit.putText(name);
-    const length = this.#space.patch(leaf, place, 0, new Span().of(edit.bytes, 0, edit.size));
-    this.#count(path, 1);
-    if (length > 2 * fragmentBytesOf(this.#head)) this.#splitLeaf(path, leaf);
+  /** Adds members of a sorted set, or with a `sign` of -1 removes them, in which case they must exist. Sorts the array. */
+  change(members: Scored[], sign: 1 | -1): void {
+    if (members.length > 1) members.sort(compareScored);
+    for (let i = 0; i < members.length;) i += this.#changeLeaf(members, i, sign);
   }
 
-  /** Removes a member, which must exist. */
-  removeOne(score: number, name: Span): void {
+  /** Changes the member at index `first` and its neighbours in the leaf with one patch, and returns their count. */
+  #changeLeaf(members: readonly Scored[], first: number, sign: 1 | -1): number {
+    const { score, name } = members[first]!;
     const { path, leaf, place } = this.#seek(boundaryAt(score, name));
     const stored = this.#span(leaf);
     const all = new PackedCursor(this.#type, new Span().of(stored.bytes, stored.from + place, stored.to));
-    const sizeBytes = all.next() ? all.end - all.from : 0;
-    // At the end of a leaf, the member is the first of the next one. An only member takes its leaf with it.
-    if (sizeBytes === 0 || sizeBytes === stored.length) {
+    edit.of(stored);
+    // At the end of a leaf, a member that exists is the first of the next one.
+    const isElsewhere = !all.next() && sign === -1;
+    const count = isElsewhere ? 1 : this.#editLeaf(path, all, members, first, sign);
+    if (isElsewhere || edit.lengthAfter === 0) {
       const rank = this.rankOf(score, name);
-      this.remove([[rank, rank + 1]]);
-      return;
+      this.remove([[rank, rank + count]]);
+      return count;
     }
-    this.#count(path, -1);
-    this.#space.patch(leaf, place, sizeBytes, nothing);
+    const length = this.#patch(leaf);
+    this.#count(path, sign * count);
+    if (sign === 1 && length > 2 * fragmentBytesOf(this.#head)) this.#splitLeaf(path, leaf);
+    return count;
+  }
+
+  /**
+   * Adds the change of the member at index `first` to `edit`, at the cursor, and that of the following ones while they
+   * belong in this leaf and the patch stays small. Returns their count.
+   */
+  #editLeaf(
+    path: readonly Step[],
+    all: PackedCursor,
+    members: readonly Scored[],
+    first: number,
+    sign: 1 | -1,
+  ): number {
+    for (let i = first; ;) {
+      edit.replace(all.from, sign === 1 ? all.from : all.end);
+      if (sign === -1) all.next();
+      else {
+        edit.putScore(members[i]!.score);
+        edit.putText(members[i]!.name);
+      }
+      if (++i === members.length) return i - first;
+      const { score, name } = members[i]!;
+      const [boundary, { from }] = [boundaryAt(score, name), all];
+      while (all.from < all.end && !boundary.isAfter(all)) all.next();
+      if (edit.size + all.from - from + name.length > fragmentation.fragmentBytes) return i - first;
+      if (all.from === all.end && (sign === -1 || !this.#isNextBehind(path, boundary))) return i - first;
+    }
+  }
+
+  /** Whether all leaves after the one at the end of `path` are behind the boundary. */
+  #isNextBehind(path: readonly Step[], boundary: Boundary): boolean {
+    for (let depth = path.length - 1; depth >= 0; depth--) {
+      const { bytes, from, to } = this.#span(path[depth]!.branch);
+      const at = from + (path[depth]!.child + 1) * childBytes;
+      if (at < to) return this.#isBehind(boundary, bytes, at, path.length - depth - 1);
+    }
+    return true;
+  }
+
+  /** Whether the child whose record is at `at` starts behind the boundary. It must not be its branch's first. */
+  #isBehind(boundary: Boundary, bytes: Uint8Array, at: number, height: number): boolean {
+    return (
+      boundary.isScoreAfter(scoreAt(bytes, at + 8)) ??
+      boundary.isAfter(this.#firstOf(uint32At(bytes, at), height))
+    );
+  }
+
+  /** Applies `edit` to the node, and returns its new length. */
+  #patch(node: Fragment): number {
+    return this.#space.patch(node, edit.offset, edit.removed, new Span().of(edit.bytes, 0, edit.size));
   }
 
   /** Inserts list elements at `rank`. */
@@ -237,7 +288,7 @@ export class Ranks {
     const count =
       height === 0 ? this.#cutLeaf(cut, node, first, end) : this.#cutBranch(cut, node, height, first);
     if (edit.lengthAfter === 0) this.#space.remove(node);
-    else this.#space.patch(node, edit.offset, edit.removed, new Span().of(edit.bytes, 0, edit.size));
+    else this.#patch(node);
     return count;
   }
 
@@ -303,11 +354,7 @@ export class Ranks {
       let low = 0;
       for (let high = length / childBytes - 1; low < high;) {
         const middle = (low + high + 1) >>> 1;
-        const at = from + middle * childBytes;
-        const isBehind =
-          boundary.isScoreAfter(scoreAt(bytes, at + 8)) ??
-          boundary.isAfter(this.#firstOf(uint32At(bytes, at), level - 1));
-        if (isBehind) high = middle - 1;
+        if (this.#isBehind(boundary, bytes, from + middle * childBytes, level - 1)) high = middle - 1;
         else low = middle;
       }
       path[path.length - level] = { branch, child: low };

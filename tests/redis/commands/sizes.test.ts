@@ -121,6 +121,7 @@ function singleKeyCommands(n: number): Command[] {
     "ZRANGE {c}z 0 -1 WITHSCORES",
     ["LPUSHX {d}l", names(5_000)],
     ["LPUSH {d}l", names(n)],
+    ["LPUSH {d}l", names(17_000)],
     ["RPUSH {d}l", names(10_000).flatMap((name) => [name, "x"])],
     "LREM {d}l -4500 x",
     "LPOS {d}l x COUNT 0",

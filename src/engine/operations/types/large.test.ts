@@ -142,6 +142,44 @@ test("a sorted set of any size keeps its members in order and reports their rank
   );
 });
 
+test.for([
+  ["ascending", (i: number): number => i],
+  ["descending", (i: number): number => -i],
+  ["scattered", (i: number): number => (i * 7_919) % 97],
+] as const)(
+  "members with %s scores that share a leaf are added, moved and removed with one patch",
+  ([, scoreOf], context) => {
+    const small = { ...fragmentation };
+    Object.assign(fragmentation, usual);
+    context.onTestFinished(() => void Object.assign(fragmentation, small));
+    const model = new Map<string, number>();
+    const add = (first: number, shift: number): void => {
+      const added = Array.from(
+        { length: 2_000 },
+        (_, i) => [`member:${first + i}`, scoreOf(first + i) + shift] as const,
+      );
+      for (const [member, its] of added) model.set(member, its);
+      pair.one(Code.sortedAdd, ["z"], {
+        values: added.flatMap(([member, its]) => [bytes(member), encoded(its)]),
+      });
+    };
+    const remove = (): void => {
+      const removed = [...model.keys()].filter((_, i) => i % 3 === 0 || i < 500);
+      for (const member of removed) model.delete(member);
+      pair.one(Code.removeMembers, ["z"], { values: removed.map(bytes), flags: Type.sortedSet });
+    };
+    for (const change of [() => add(0, 0), () => add(2_000, 0), () => add(1_000, 0.5), remove]) {
+      change();
+      expect(pair.effectCount).toBeLessThan(800);
+      const sorted = [...model].sort(([a, one], [b, other]) => one - other || (a < b ? -1 : 1));
+      expect(membersOf(pair.one(Code.members, ["z"], { flags: Type.sortedSet }))).toEqual(
+        sorted.map(([member, its]) => [member, its + 0]),
+      );
+      expect(pair.one(Code.sortedRank, ["z"], { values: [bytes(sorted[1_234]![0])] })).toBe(1_234);
+    }
+  },
+);
+
 test("the only remaining member of a large sorted set can be rescored and removed", () => {
   const names = Array.from({ length: 30 }, (_, i) => `member ${i}`);
   const values = names.flatMap((one, i) => [bytes(one), encoded(i)]);

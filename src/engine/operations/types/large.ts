@@ -4,6 +4,7 @@
  */
 import { Flag, largeFlagsOf, Type } from "../../../storage/extension.ts";
 import { copyBytes, type Key, type Span, spanOf } from "../../../storage/span.ts";
+import type { Scored } from "../../keyspace/boundaries.ts";
 import { flagsBytes } from "../../keyspace/entry.ts";
 import {
   decodeHead,
@@ -136,7 +137,8 @@ export class Large {
         else group.push(i);
       }
       for (const [number, indexes] of groups) {
-        const group = indexes.flatMap((index) => values.slice(index, index + step));
+        const group: Span[] = [];
+        for (const index of indexes) for (let i = index; i < index + step; i++) group.push(values[i]!);
         visit(fragmentOf(this.head, number), group, indexes);
       }
     }
@@ -161,11 +163,13 @@ export class Large {
   /** Removes members of a sorted set from its tree. Call it before removing them from their fragments. */
   removeRanks(values: readonly Span[]): void {
     const names = new Names(values, this.space.store.seed);
+    const going: Scored[] = [];
     for (let i = 0; i < names.length; i++) {
       if (names.last[i]! < 0) continue;
       const near = new PackedCursor(this.type, this.with(names.at(i)));
-      if (near.find(names.at(i))) this.ranks.removeOne(near.score, names.at(i));
+      if (near.find(names.at(i))) going.push({ score: near.score, name: names.at(i) });
     }
+    this.ranks.change(going, -1);
   }
 
   /** Updates the head after fragments have changed. `count` and `grownBytes` are deltas. */
@@ -375,7 +379,7 @@ export function readEach(large: Large, execute: Execute, operation: Operation): 
 
 /**
  * Calls `change` for each affected fragment. `sign` is 1 to add members and -1 to remove them. Returns how
- * many were added or removed.
+ * many were added or removed. `finish` runs before the head is updated.
  */
 export function changeEach(
   large: Large,
@@ -383,6 +387,7 @@ export function changeEach(
   step: number,
   sign: 1 | -1,
   change: (fragment: Fragment, values: readonly Span[]) => Result,
+  finish?: () => void,
 ): number | Failure {
   const { space, head } = large;
   const { changes } = space;
@@ -399,6 +404,7 @@ export function changeEach(
     count += change(fragment, some) as number;
     grownBytes += fragment.grownBytes;
   });
+  finish?.();
   // Update the head even if the size is unchanged, because its version is the collection's version.
   if (space.changes > changes) large.changed(sign * count, grownBytes);
   return count;

@@ -5,7 +5,7 @@
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import { At } from "../../arguments/fields.ts";
-import { boundaryAt } from "../../keyspace/boundaries.ts";
+import { boundaryAt, compareScored, type Scored } from "../../keyspace/boundaries.ts";
 import { Fragment } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { compareNames, Names } from "../../keyspace/names.ts";
@@ -152,7 +152,9 @@ function addToLarge(
   if (values.length > touchedMax) return tooMany;
   if (values[0]!.length > sortedNameBytesMax) return memberTooLarge;
   let failure: Failure | undefined;
-  const failed = changeEach(large, values, 2, 1, (fragment, some) => {
+  const coming: Scored[] = [];
+  const going: Scored[] = [];
+  const addToFragment = (fragment: Fragment, some: readonly Span[]): number => {
     const { added } = outcome;
     const members = collectionOf(space, fragment, Type.sortedSet)!;
     const moved = addTo(space, fragment, members, some, flags, outcome);
@@ -160,12 +162,16 @@ function addToLarge(
       failure = moved;
       return 0;
     }
-    for (const { name, score, before } of moved) {
-      // Add before removing, so that the tree is never empty.
-      ranks.add(score, name);
-      if (!Number.isNaN(before)) ranks.removeOne(before, name);
+    for (const one of moved) {
+      coming.push(one);
+      if (!Number.isNaN(one.before)) going.push({ score: one.before, name: one.name });
     }
     return outcome.added - added;
+  };
+  const failed = changeEach(large, values, 2, 1, addToFragment, () => {
+    // Add before removing, so that the tree is never empty.
+    ranks.change(coming, 1);
+    ranks.change(going, -1);
   });
   return failure ?? (typeof failed === "number" ? [] : failed);
 }
@@ -208,7 +214,7 @@ interface Moved {
 
 /** Builds the edit that moves members to their sorted positions. */
 function offset(found: Span, moved: Moved[]): Edit {
-  const coming = moved.sort((a, b) => a.score - b.score || compareNames(a.name, b.name));
+  const coming = moved.sort(compareScored);
   const going = new Set(moved.map((one) => one.offset));
   going.delete(-1);
   const all = new PackedCursor(Type.sortedSet, found);

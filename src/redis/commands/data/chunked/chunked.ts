@@ -88,7 +88,9 @@ export function* byValues(operation: Operation): Steps<Result> {
   const writer = mayChange(operation) ? new ChunkWriter() : undefined;
   const results: Result[] = [];
   let count = 0;
-  for (const values of chunksOf(operation.values, ofPairs.has(code) ? 2 : 1)) {
+  // List elements aren't looked up, so many more fit in the same time.
+  const membersMax = code === Code.listPush ? 16 * pageMembers : pageMembers;
+  for (const values of chunksOf(operation.values, ofPairs.has(code) ? 2 : 1, membersMax)) {
     const chunk = { ...operation, values };
     const result = yield* checked(writer === undefined ? yield chunk : yield* writer.write(chunk));
     if (values.length === operation.values.length) return result;
@@ -102,11 +104,15 @@ export function* byValues(operation: Operation): Steps<Result> {
 }
 
 /** `step`: values per member. */
-export function* chunksOf(values: readonly Span[], step: 1 | 2): Generator<readonly Span[]> {
+export function* chunksOf(
+  values: readonly Span[],
+  step: 1 | 2,
+  membersMax: number = pageMembers,
+): Generator<readonly Span[]> {
   let [from, sizeBytes] = [0, 0];
   for (let i = 0; i < values.length; i += step) {
     const memberBytes = values[i]!.length + (step === 2 ? values[i + 1]!.length : 0);
-    if (i > from && (i - from === pageMembers * step || sizeBytes + memberBytes > pageBytes)) {
+    if (i > from && (i - from === membersMax * step || sizeBytes + memberBytes > pageBytes)) {
       yield values.slice(from, i);
       from = i;
       sizeBytes = 0;
