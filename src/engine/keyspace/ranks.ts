@@ -12,7 +12,7 @@
 import { putUint32, uint32At } from "../../base/big-endian.ts";
 import { Type } from "../../storage/extension.ts";
 import { copyBytes, Span, spanOf } from "../../storage/span.ts";
-import { type Boundary, boundaryAt } from "./boundaries.ts";
+import { type Boundary, boundaryAt, compareScored, type Scored } from "./boundaries.ts";
 import { flagsBytes } from "./entry.ts";
 import {
   childBytes,
@@ -48,10 +48,33 @@ interface Place {
   readonly before: number;
 }
 
-/** The number and size of removed members. */
-interface Taken {
-  readonly count: number;
-  readonly sizeBytes: number;
+/** A half-open range of ranks. */
+export type Range = readonly [first: number, end: number];
+
+/** The progress of a removal through its ranges, which must be ascending and not empty. */
+class Cut {
+  /** The next rank to remove; infinite at the end. */
+  first: number;
+  /** The rank after the last one removed. */
+  takenEnd = 0;
+  /** The size of the members removed so far. */
+  sizeBytes = 0;
+  readonly #ranges: readonly Range[];
+  #index = 0;
+
+  constructor(ranges: readonly Range[]) {
+    this.#ranges = ranges;
+    this.first = ranges[0]![0];
+  }
+
+  /** Passes the ranks of the current range that are below `endMax`, and returns their count. */
+  take(endMax: number): number {
+    const end = this.#ranges[this.#index]![1];
+    this.takenEnd = Math.min(end, endMax);
+    const count = this.takenEnd - this.first;
+    this.first = end > endMax ? endMax : (this.#ranges[++this.#index]?.[0] ?? Number.POSITIVE_INFINITY);
+    return count;
+  }
 }
 
 export class Ranks {
@@ -158,23 +181,81 @@ export class Ranks {
     return this.before(boundaryAt(score, name));
   }
 
-  add(score: number, name: Span): void {
-    const { path, leaf, place } = this.#seek(boundaryAt(score, name));
-    edit.of(nothing);
-    edit.putScore(score);
-    edit.putText(name);
-    const length = this.#space.patch(leaf, place, 0, new Span().of(edit.bytes, 0, edit.size));
-    this.#count(path, 1);
-    if (length > 2 * fragmentBytesOf(this.#head)) this.#splitLeaf(path, leaf);
+  /** Adds members of a sorted set, or with a `sign` of -1 removes them, in which case they must exist. Sorts the array. */
+  change(members: Scored[], sign: 1 | -1): void {
+    if (members.length > 1) members.sort(compareScored);
+    for (let i = 0; i < members.length;) i += this.#changeLeaf(members, i, sign);
   }
 
-  /** Removes a member, which must exist. */
-  removeOne(score: number, name: Span): void {
+  /** Changes the member at index `first` and its neighbours in the leaf with one patch, and returns their count. */
+  #changeLeaf(members: readonly Scored[], first: number, sign: 1 | -1): number {
+    const { score, name } = members[first]!;
     const { path, leaf, place } = this.#seek(boundaryAt(score, name));
     const stored = this.#span(leaf);
-    // A position at the end of a leaf means that the member is the first of the next leaf.
-    if (place === stored.length) this.remove(this.rankOf(score, name), 1);
-    else this.#take(path, leaf, stored, place, 1);
+    const all = new PackedCursor(this.#type, new Span().of(stored.bytes, stored.from + place, stored.to));
+    edit.of(stored);
+    // At the end of a leaf, a member that exists is the first of the next one.
+    const isElsewhere = !all.next() && sign === -1;
+    const count = isElsewhere ? 1 : this.#editLeaf(path, all, members, first, sign);
+    if (isElsewhere || edit.lengthAfter === 0) {
+      const rank = this.rankOf(score, name);
+      this.remove([[rank, rank + count]]);
+      return count;
+    }
+    const length = this.#patch(leaf);
+    this.#count(path, sign * count);
+    if (sign === 1 && length > 2 * fragmentBytesOf(this.#head)) this.#splitLeaf(path, leaf);
+    return count;
+  }
+
+  /**
+   * Adds the change of the member at index `first` to `edit`, at the cursor, and that of the following ones while they
+   * belong in this leaf and the patch stays small. Returns their count.
+   */
+  #editLeaf(
+    path: readonly Step[],
+    all: PackedCursor,
+    members: readonly Scored[],
+    first: number,
+    sign: 1 | -1,
+  ): number {
+    for (let i = first; ;) {
+      edit.replace(all.from, sign === 1 ? all.from : all.end);
+      if (sign === -1) all.next();
+      else {
+        edit.putScore(members[i]!.score);
+        edit.putText(members[i]!.name);
+      }
+      if (++i === members.length) return i - first;
+      const { score, name } = members[i]!;
+      const [boundary, { from }] = [boundaryAt(score, name), all];
+      while (all.from < all.end && !boundary.isAfter(all)) all.next();
+      if (edit.size + all.from - from + name.length > fragmentation.fragmentBytes) return i - first;
+      if (all.from === all.end && (sign === -1 || !this.#isNextBehind(path, boundary))) return i - first;
+    }
+  }
+
+  /** Whether all leaves after the one at the end of `path` are behind the boundary. */
+  #isNextBehind(path: readonly Step[], boundary: Boundary): boolean {
+    for (let depth = path.length - 1; depth >= 0; depth--) {
+      const { bytes, from, to } = this.#span(path[depth]!.branch);
+      const at = from + (path[depth]!.child + 1) * childBytes;
+      if (at < to) return this.#isBehind(boundary, bytes, at, path.length - depth - 1);
+    }
+    return true;
+  }
+
+  /** Whether the child whose record is at `at` starts behind the boundary. It must not be its branch's first. */
+  #isBehind(boundary: Boundary, bytes: Uint8Array, at: number, height: number): boolean {
+    return (
+      boundary.isScoreAfter(scoreAt(bytes, at + 8)) ??
+      boundary.isAfter(this.#firstOf(uint32At(bytes, at), height))
+    );
+  }
+
+  /** Applies `edit` to the node, and returns its new length. */
+  #patch(node: Fragment): number {
+    return this.#space.patch(node, edit.offset, edit.removed, new Span().of(edit.bytes, 0, edit.size));
   }
 
   /** Inserts list elements at `rank`. */
@@ -194,55 +275,73 @@ export class Ranks {
     }
   }
 
-  /** Removes `count` members starting at rank `first`. Returns their size in bytes. */
-  remove(first: number, count: number): number {
-    let sizeBytes = 0;
-    for (let left = count; left > 0;) {
-      const { path, leaf, place } = this.#at(first);
-      const dropped = place === 0 ? this.#dropLeaves(path, left) : undefined;
-      const taken = dropped ?? this.#take(path, leaf, this.#span(leaf), place, left);
-      left -= taken.count;
-      sizeBytes += taken.sizeBytes;
-    }
-    return sizeBytes;
+  /** Removes the members in `ranges`, changing each node once. Returns their size in bytes. */
+  remove(ranges: readonly Range[]): number {
+    const cut = new Cut(ranges);
+    this.#cutNode(cut, this.#head.root, this.#head.height, 0, Number.POSITIVE_INFINITY);
+    return cut.sizeBytes;
   }
 
-  /**
-   * Removes whole leaves of one branch, starting at the end of `path`, up to a total of `countMax` members.
-   * Returns undefined if no leaf can be removed whole.
-   */
-  #dropLeaves(path: readonly Step[], countMax: number): Taken | undefined {
-    const step = path.at(-1);
-    if (step === undefined) return undefined;
-    const from = step.child * childBytes;
-    if (this.#read(step.branch).readUInt32BE(from + 4) > countMax) return undefined;
-    const children = Buffer.from(this.#read(step.branch));
-    let [end, count, sizeBytes] = [from, 0, 0];
-    for (; end < children.length; end += childBytes) {
-      const more = children.readUInt32BE(end + 4);
-      if (count + more > countMax) break;
-      const leaf = fragmentOf(this.#head, children.readUInt32BE(end));
-      count += more;
-      sizeBytes += this.#read(leaf).length;
-      this.#space.remove(leaf);
-    }
-    const above = path.slice(0, -1);
-    this.#count(above, -count);
-    if (end - from === children.length) this.#drop(above, step.branch);
-    else this.#space.patch(step.branch, from, end - from, nothing);
-    return { count, sizeBytes };
+  /** Cuts a node whose members have the ranks `[first, end)`, and returns how many it loses. */
+  #cutNode(cut: Cut, number: number, height: number, first: number, end: number): number {
+    const node = fragmentOf(this.#head, number);
+    const count =
+      height === 0 ? this.#cutLeaf(cut, node, first, end) : this.#cutBranch(cut, node, height, first);
+    if (edit.lengthAfter === 0) this.#space.remove(node);
+    else this.#patch(node);
+    return count;
   }
 
-  /** Removes up to `countMax` members from a leaf, starting at offset `place`. */
-  #take(path: readonly Step[], leaf: Fragment, stored: Span, place: number, countMax: number): Taken {
-    const all = new PackedCursor(this.#type, new Span().of(stored.bytes, stored.from + place, stored.to));
-    const count = all.skip(countMax);
-    const sizeBytes = all.end - stored.from - place;
-    const isAll = sizeBytes === stored.length;
-    this.#count(path, -count);
-    if (isAll) this.#drop(path, leaf);
-    else this.#space.patch(leaf, place, sizeBytes, nothing);
-    return { count, sizeBytes };
+  /** Leaves the change in `edit`. */
+  #cutLeaf(cut: Cut, leaf: Fragment, first: number, end: number): number {
+    const stored = this.#span(leaf);
+    const all = new PackedCursor(this.#type, stored);
+    edit.of(stored);
+    let count = 0;
+    for (let rank = first; cut.first < end;) {
+      all.skip(cut.first - rank);
+      const from = all.end;
+      const taken = cut.take(end);
+      rank = cut.takenEnd;
+      if (rank < end) all.skip(taken);
+      edit.replace(from, rank < end ? all.end : stored.to);
+      count += taken;
+    }
+    cut.sizeBytes += stored.length - edit.lengthAfter;
+    return count;
+  }
+
+  /** Cuts the children, and then leaves the change of their counts in `edit`. */
+  #cutBranch(cut: Cut, branch: Fragment, height: number, first: number): number {
+    const changed: (readonly [place: number, left: number])[] = [];
+    let children = this.#span(branch);
+    let count = 0;
+    for (
+      let place = 0, rank = first;
+      place < children.length && cut.first < Number.POSITIVE_INFINITY;
+      place += childBytes
+    ) {
+      const below = uint32At(children.bytes, children.from + place + 4);
+      rank += below;
+      if (cut.first >= rank) continue;
+      const child = uint32At(children.bytes, children.from + place);
+      const taken = this.#cutNode(cut, child, height - 1, rank - below, rank);
+      changed.push([place, below - taken]);
+      count += taken;
+      // A write may have moved the branch.
+      children = this.#span(branch);
+    }
+    if (count === 0) throw new RangeError("a rank is out of range for its branch");
+    edit.of(children);
+    for (const [place, left] of changed) {
+      const at = children.from + place;
+      if (left === 0) edit.replace(at, at + childBytes);
+      else {
+        edit.replace(at + 4, at + 8);
+        edit.put(encodedCount.bytes, 0, putUint32(encodedCount.bytes, 0, left));
+      }
+    }
+    return count;
   }
 
   #seek(boundary: Boundary): Place {
@@ -255,11 +354,7 @@ export class Ranks {
       let low = 0;
       for (let high = length / childBytes - 1; low < high;) {
         const middle = (low + high + 1) >>> 1;
-        const at = from + middle * childBytes;
-        const isBehind =
-          boundary.isScoreAfter(scoreAt(bytes, at + 8)) ??
-          boundary.isAfter(this.#firstOf(uint32At(bytes, at), level - 1));
-        if (isBehind) high = middle - 1;
+        if (this.#isBehind(boundary, bytes, from + middle * childBytes, level - 1)) high = middle - 1;
         else low = middle;
       }
       path[path.length - level] = { branch, child: low };
@@ -271,11 +366,6 @@ export class Ranks {
     let before = boundary.score === undefined ? 0 : all.skipBelow(boundary.score);
     while (all.next() && !boundary.isAfter(all)) before++;
     return { path, leaf, place: all.from - stored.from, before };
-  }
-
-  #at(rank: number): Place {
-    const { path, leaf, before } = this.#leafAt(rank);
-    return { path, leaf, place: this.#placeIn(leaf, before), before };
   }
 
   /** The byte offset after the leaf's first `count` members. */
@@ -366,16 +456,6 @@ export class Ranks {
     const half = Math.floor(length / childBytes / 2) * childBytes;
     const sums = [countOf(all.subarray(0, half)), countOf(all.subarray(half))] as const;
     this.#split(path.slice(0, -1), branch, branchType, half, sums);
-  }
-
-  /** Removes an empty node, and any ancestor left without children. */
-  #drop(path: readonly Step[], node: Fragment): void {
-    this.#space.remove(node);
-    const step = path.at(-1);
-    if (step === undefined) return;
-    const { branch, child } = step;
-    if (this.#read(branch).length === childBytes) this.#drop(path.slice(0, -1), branch);
-    else this.#space.patch(branch, child * childBytes, childBytes, nothing);
   }
 
   /** Stores a new node and returns its number. `value` is in the format of `Keyspace.setFlagged`. */
