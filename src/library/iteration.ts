@@ -1,5 +1,5 @@
 /**
- * Iterates over the cluster's entries, one page of a partition at a time. A partition's keys have the same order on
+ * Iterates over the cluster's entries, in pages of one partition each. A partition's keys have the same order on
  * every node, so each is returned once even if the partition moves.
  */
 import { isUtf8 } from "node:buffer";
@@ -31,10 +31,10 @@ export interface IterationOptions extends CallOptions {
 }
 
 const iterationOptionNames = ["prefix", ...callOptionNames];
-/** Limits on the keys and value bytes held in memory at a time. A larger value is read on its own. */
+/** The limits on a page. A larger value is read on its own. */
 const pageEntries = 256;
-const pageBytes = 1024 * 1024;
-/** The pages of keys that are requested together, so that they share messages. */
+const pageBytes = 256 * 1024;
+/** The pages that are requested together, so that they share messages. */
 const concurrentPages = 32;
 
 /** See `Cache.keys`. */
@@ -42,8 +42,8 @@ export async function* iterateKeys(
   scope: Scope<unknown>,
   options: IterationOptions,
 ): AsyncGenerator<string, void> {
-  for await (const { keys } of scanPages(scope, options, "keys")) {
-    for (const key of keys) yield key.slice(scope.prefix.length);
+  for await (const pages of scanPages(scope, options, "keys")) {
+    for (const { keys } of pages) for (const key of keys) yield key.slice(scope.prefix.length);
   }
 }
 
@@ -52,13 +52,19 @@ export async function* iterateEntries<V>(
   scope: Scope<V>,
   options: IterationOptions,
 ): AsyncGenerator<[string, V], void> {
-  for await (const { partition, keys } of scanPages(scope, options, "entries")) {
-    for (let next = 0; next < keys.length;) {
-      const values = await readValues(scope, partition, keys.slice(next), options);
-      for (const value of values) {
-        const name = keys[next++]!.slice(scope.prefix.length);
-        if (value !== undefined) yield [name, value];
+  for await (let pages of scanPages(scope, options, "entries")) {
+    while (pages.length > 0) {
+      const firstValues = await Promise.all(pages.map((page) => readValues(scope, page, options, pageBytes)));
+      const unread: Page[] = [];
+      for (const [i, page] of pages.entries()) {
+        let values = firstValues[i]!;
+        if (values.length === 0)
+          values = await readValues(scope, { ...page, keys: [page.keys[0]!] }, options);
+        for (const [at, value] of values.entries())
+          if (value !== undefined) yield [page.keys[at]!.slice(scope.prefix.length), value];
+        if (values.length < page.keys.length) unread.push({ ...page, keys: page.keys.slice(values.length) });
       }
+      pages = unread;
     }
   }
 }
@@ -77,7 +83,7 @@ async function* scanPages(
   scope: Scope<unknown>,
   options: IterationOptions,
   method: string,
-): AsyncGenerator<Page, void> {
+): AsyncGenerator<readonly Page[], void> {
   requireOptions(options, iterationOptionNames, method, '{ prefix: "user:" }');
   const { prefix = "" } = options;
   if (typeof prefix !== "string") {
@@ -91,10 +97,9 @@ async function* scanPages(
   }));
   while (cursors.length > 0) {
     const scans = cursors.splice(0, concurrentPages).map((from) => scanPage(scope, from, pattern, options));
-    for (const page of await Promise.all(scans)) {
-      if (page.cursor < cursorEnd) cursors.push({ partition: page.partition, cursor: page.cursor });
-      if (page.keys.length > 0) yield page;
-    }
+    const pages = await Promise.all(scans);
+    for (const { partition, cursor } of pages) if (cursor < cursorEnd) cursors.push({ partition, cursor });
+    yield pages.filter(({ keys }) => keys.length > 0);
   }
 }
 
@@ -122,12 +127,12 @@ async function scanPage(
   return { ...page, keys: page.keys.filter((_, i) => !areLocks[i]) };
 }
 
-/** Reads the values of the first keys that fit in a page, at least one. A removed key's value is undefined. */
+/** Reads the values of the first keys that fit in `sizeBytes`. A removed key's value is undefined. */
 async function readValues<V>(
   scope: Scope<V>,
-  partition: number,
-  keys: readonly string[],
+  { partition, keys }: Page,
   call: CallOptions,
+  sizeBytes?: number,
 ): Promise<(V | undefined)[]> {
   const { codec } = scope;
   // Only the metadata tells an entry's version, unless that is 0.
@@ -144,16 +149,10 @@ async function readValues<V>(
         value instanceof Span && (reads === 1 || scope.foundOf(results[2 * i + 1]!) !== undefined);
       return isPresent ? codec.decode(value, key) : undefined;
     });
-  const limit = operation(Code.limit, [], { sizeBytes: pageBytes });
-  const values = await scope.execute(
-    atomicBatchOf([limit, ...keys.flatMap(readsOf)], partition),
-    (results) => decoded((results as readonly Result[]).slice(1)),
-    call,
-  );
-  if (values.length > 0) return values;
+  const limit = sizeBytes === undefined ? [] : [operation(Code.limit, [], { sizeBytes })];
   return await scope.execute(
-    atomicBatchOf(readsOf(keys[0]!)),
-    (results) => decoded(results as readonly Result[]),
+    atomicBatchOf([...limit, ...keys.flatMap(readsOf)], partition),
+    (results) => decoded((results as readonly Result[]).slice(limit.length)),
     call,
   );
 }

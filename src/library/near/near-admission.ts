@@ -67,8 +67,8 @@ const toleratedDrops = 48;
 const replacementPauseMs = 60_000;
 /** The size of the arrays that are indexed by key hash. Keys that collide share their statistics. */
 const hashSlots = 65_536;
-/** The size of the filter of keys that were read in long lists. It is emptied when an eighth of it is set. */
-const seenBits = 2 ** 21;
+/** The keys of long lists are forgotten at this count. A near cache of the default size holds fewer. */
+const seenKeysMax = 2 * hashSlots;
 
 export class NearAdmission {
   readonly #parameters: AdmissionParameters;
@@ -81,7 +81,7 @@ export class NearAdmission {
   /** By key hash: the window of the last read, modulo 2^16, and the number of reads in consecutive windows. */
   readonly #lastReadWindows = new Uint16Array(hashSlots);
   readonly #reads = new Uint8Array(hashSlots);
-  #seen: Uint8Array | undefined;
+  #seen: Int32Array | undefined;
   #seenCount = 0;
   #window = 1;
   #misses = 0;
@@ -120,12 +120,14 @@ export class NearAdmission {
 
   /** Whether this was probably called for the key before. */
   isRepeated(prefix: string, name: string): boolean {
-    const bit = hashOf(prefix, name) % seenBits;
-    this.#seen ??= new Uint8Array(seenBits / 8);
-    const seen = this.#seen;
-    if ((seen[bit >>> 3]! & (1 << (bit & 7))) !== 0) return true;
-    seen[bit >>> 3]! |= 1 << (bit & 7);
-    if (++this.#seenCount % (seenBits / 8) === 0) this.#seen = undefined;
+    const hash = hashOf(prefix, name);
+    // A Bloom filter whose three bits for a key are in one word.
+    const mixed = Math.imul(hash, 0x9e3779b1);
+    const bits = (1 << (mixed >>> 27)) | (1 << (mixed >>> 22)) | (1 << (mixed >>> 17));
+    this.#seen ??= new Int32Array(hashSlots);
+    if ((this.#seen[hash % hashSlots]! & bits) === bits) return true;
+    this.#seen[hash % hashSlots]! |= bits;
+    if (++this.#seenCount % seenKeysMax === 0) this.#seen = undefined;
     return false;
   }
 
