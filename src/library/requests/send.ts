@@ -14,7 +14,6 @@ import { changesValue, keyCountOf, mayChange } from "../../engine/operations/exe
 import { blockingMsOf } from "../../engine/operations/types/loads.ts";
 import type { Done } from "../../node/protocol/answers.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
-import type { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import type { Host } from "./host.ts";
 
 /** Extra time for the node to report a timeout itself, because its error says whether the request was executed. */
@@ -35,12 +34,12 @@ export function send<T>(
   let answer = new Promise<T>((resolve, reject) => {
     let isDone = false;
     let release: (() => void) | undefined;
-    let writes: UnconfirmedWrites | undefined;
+    let writeCount = 0;
     const done: Done = (error, result) => {
       const failure = error ?? (isFailure(result) ? failureErrorOf(result) : undefined);
       if (!isDone) {
         release?.();
-        writes?.ended(failure !== undefined, keyCountOf(request));
+        if (writeCount > 0) handle.writes.ended(failure !== undefined, writeCount);
       }
       isDone = true;
       if (failure !== undefined) return reject(failure);
@@ -54,8 +53,8 @@ export function send<T>(
     if (isDone) return;
     // This is the hot path: `keptAlive` would add promises, even to operations that complete synchronously.
     release = handle.runtime.keepAlive?.();
-    if (changesValue(request)) writes = handle.writes;
-    writes?.began(keyCountOf(request));
+    if (changesValue(request)) writeCount = keyCountOf(request);
+    if (writeCount > 0) handle.writes.began(writeCount);
   });
   if (call?.signal !== undefined) answer = unlessAborted(answer, call.signal, outcomeOnceSent(request));
   if (timeoutMs === undefined) return answer;

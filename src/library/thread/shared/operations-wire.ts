@@ -124,7 +124,8 @@ export class RequestReader {
     this.#at++;
     const kind = this.#integer() as Kind | 0;
     const partition = this.#integer() - 1;
-    const parts = Array.from({ length: this.#integer() }, () => this.#operation());
+    const parts = new Array<Operation>(this.#integer());
+    for (let i = 0; i < parts.length; i++) parts[i] = this.#operation();
     const batch = atomicBatchOf(parts, partition < 0 ? undefined : partition);
     return kind === 0 ? batch : { ...batch, kind };
   }
@@ -132,12 +133,13 @@ export class RequestReader {
   #operation(): Operation {
     const code = this.#bytes[this.#at++] as Code;
     const flags = this.#integer();
-    const keys: Key[] = [];
-    const values: Span[] = [];
-    const numbers: number[] = [];
-    for (let left = this.#integer(); left > 0; left--) keys.push(this.#span(new Key()));
-    for (let left = this.#integer(); left > 0; left--) values.push(this.#span(new Span()));
-    for (let left = this.#integer(); left > 0; left--) numbers.push(this.#number());
+    // Pushing would allocate room for many more elements.
+    const keys = new Array<Key>(this.#integer());
+    for (let i = 0; i < keys.length; i++) keys[i] = this.#span(new Key());
+    const values = new Array<Span>(this.#integer());
+    for (let i = 0; i < values.length; i++) values[i] = this.#span(new Span());
+    const numbers = new Array<number>(this.#integer());
+    for (let i = 0; i < numbers.length; i++) numbers[i] = this.#number();
     return { code, keys, values, numbers, flags };
   }
 
