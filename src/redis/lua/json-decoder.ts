@@ -18,12 +18,22 @@ const punctuation: readonly (string | undefined)[] = Array.from(
       "\0": "T_END",
     })[String.fromCharCode(byte)],
 );
-const Byte = { quote: 0x22, zero: 0x30, nine: 0x39, backslash: 0x5c } as const;
-const literal = /true|false|null/y;
+const Byte = { quote: 0x22, minus: 0x2d, dot: 0x2e, zero: 0x30, nine: 0x39, backslash: 0x5c } as const;
+/** By first byte. */
+const literals: ReadonlyMap<number, { word: string; value: boolean | null; token: string }> = new Map(
+  [true, false, null].map((value) => [
+    `${value}`.charCodeAt(0),
+    { word: `${value}`, value, token: value === null ? "T_NULL" : "T_BOOLEAN" },
+  ]),
+);
+/** By the byte after a backslash: the byte that both stand for, or 0. */
+const unescapedBytes = Uint8Array.from({ length: 256 }, (_, byte) =>
+  '"\\/\b\f\n\r\t'.charCodeAt('"\\/bfnrt'.indexOf(String.fromCharCode(byte))),
+);
 const number = /[+-]?(?:0x[\da-f]+|(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?|inf(?:inity)?|nan)/iy;
 const nonStandardNumber = /^(?:\+|-?(?:0[\dx]|[in]))/i;
-const escapeSequence = /\\["\\/bfnrt]|\\u[dD][89abAB][\da-fA-F]{2}\\u[\da-fA-F]{4}|\\u[\da-fA-F]{4}/y;
-/** Integers with more digits may not be exact. */
+const unicodeEscape = /\\u[dD][89abAB][\da-fA-F]{2}\\u[\da-fA-F]{4}|\\u[\da-fA-F]{4}/y;
+/** A number with more digits may not be the exact quotient of two doubles. */
 const exactDigitsMax = 15;
 
 export class JsonDecoder {
@@ -33,6 +43,7 @@ export class JsonDecoder {
   readonly #text: string;
   readonly #settings: JsonSettings;
   readonly #markArray: () => void;
+  readonly #unescaped = new StringBuilder();
   #offset = 0;
   #token = "";
   #tokenOffset = 0;
@@ -99,29 +110,45 @@ export class JsonDecoder {
     this.#isPushed = false;
     const token = punctuation[first];
     if (token !== undefined) this.#offset++;
-    this.#token = token ?? (first === Byte.quote ? this.#string() : (this.#integer() ?? this.#scalar()));
+    this.#token =
+      token ??
+      (first === Byte.quote ? this.#string() : (this.#literal(first) ?? this.#decimal() ?? this.#number()));
     return this.#token;
   }
 
-  /** A fast path for plain integers, the most common numbers. Returns undefined for any other token. */
-  #integer(): string | undefined {
-    const start = this.#offset;
-    let [at, value] = [start, 0];
-    let byte = this.#byteAt(at);
-    for (; byte >= Byte.zero && byte <= Byte.nine; byte = this.#byteAt(++at))
-      value = 10 * value + byte - Byte.zero;
-    const isPlain = at - start === 1 || (this.#byteAt(start) !== Byte.zero && at - start <= exactDigitsMax);
-    if (at === start || !isPlain || punctuation[byte] === undefined) return undefined;
-    this.#offset = at;
-    return this.#pushed(value, "T_NUMBER");
+  #literal(first: number): string | undefined {
+    const literal = first > Byte.nine ? literals.get(first) : undefined;
+    if (literal === undefined || !this.#text.startsWith(literal.word, this.#offset)) return undefined;
+    this.#offset += literal.word.length;
+    return this.#pushed(literal.value, literal.token);
   }
 
-  #scalar(): string {
+  /** A fast path for short numbers without an exponent, the most common ones. Returns undefined for any other token. */
+  #decimal(): string | undefined {
+    const isNegative = this.#byteAt(this.#offset) === Byte.minus;
+    const start = this.#offset + Number(isNegative);
+    let at = start;
+    let digits = 0;
+    /** 0 before the decimal point. */
+    let divisor = 0;
+    for (let byte = this.#byteAt(at); ; byte = this.#byteAt(++at)) {
+      if (isDigit(byte)) {
+        digits = 10 * digits + (byte - Byte.zero);
+        divisor *= 10;
+      } else if (byte === Byte.dot && divisor === 0 && at > start) divisor = 1;
+      else break;
+    }
+    const hasLeadingZero = this.#byteAt(start) === Byte.zero && isDigit(this.#byteAt(start + 1));
+    const next = this.#byteAt(at);
+    const mayContinue = next > Byte.nine && punctuation[next] === undefined;
+    if (at === start || at - start > exactDigitsMax || hasLeadingZero || mayContinue) return undefined;
+    this.#offset = at;
+    return this.#pushed((isNegative ? -digits : digits) / (divisor || 1), "T_NUMBER");
+  }
+
+  #number(): string {
     const first = this.#text[this.#offset]!;
     this.#lua.charge(Cost.value);
-    const word = this.#match(literal);
-    if (word !== "")
-      return word === "null" ? this.#pushed(null, "T_NULL") : this.#pushed(word === "true", "T_BOOLEAN");
     const text = first === "." ? "" : this.#match(number);
     if (text === "" || (!this.#settings.decodesInvalid && nonStandardNumber.test(text)))
       return /[-\d]/.test(first) ? "invalid number" : "invalid token";
@@ -140,7 +167,7 @@ export class JsonDecoder {
     let from = ++this.#offset;
     let unescaped: StringBuilder | undefined;
     while (this.#skipPlainText() !== Byte.quote) {
-      unescaped ??= new StringBuilder();
+      unescaped ??= this.#unescaped.cleared();
       unescaped.addBytes(bytes, from, this.#offset);
       const error = this.#unescape(unescaped);
       if (error !== undefined) return error;
@@ -156,27 +183,37 @@ export class JsonDecoder {
 
   /** Returns the byte that ends the plain text. */
   #skipPlainText(): number {
+    const bytes = this.#bytes;
+    const { length } = bytes;
     let at = this.#offset;
-    let byte = this.#byteAt(at);
-    while (byte !== Byte.quote && byte !== Byte.backslash && byte !== 0) byte = this.#byteAt(++at);
+    while (at < length && bytes[at] !== Byte.quote && bytes[at] !== Byte.backslash && bytes[at] !== 0) at++;
     this.#offset = at;
-    return byte;
+    return this.#byteAt(at);
   }
 
   /** Consumes an escape sequence, or returns what is wrong with it. */
   #unescape(out: StringBuilder): string | undefined {
     const start = this.#offset;
-    this.#lua.charge(2 * Cost.value);
-    const isUnicode = this.#text[start + 1] === "u";
-    const character = JSON.parse(`"${this.#match(escapeSequence)}"`) as string;
-    if (character === "" || !character.isWellFormed()) {
-      this.#tokenOffset = start;
-      if (this.#byteAt(start) !== Byte.backslash) return "unexpected end of string";
-      return `invalid ${isUnicode ? "unicode " : ""}escape code`;
+    const isEscape = this.#byteAt(start) === Byte.backslash;
+    const byte = isEscape ? unescapedBytes[this.#byteAt(start + 1)]! : 0;
+    if (byte !== 0) {
+      out.addByte(byte);
+      this.#offset += 2;
+      return undefined;
     }
-    if (isUnicode) out.addBytes(Buffer.from(character));
-    else out.add(character);
-    return undefined;
+    this.#lua.charge(Cost.value);
+    const sequence = this.#match(unicodeEscape);
+    let character = "";
+    for (let at = 2; at < sequence.length; at += 6)
+      character += String.fromCharCode(Number.parseInt(sequence.slice(at, at + 4), 16));
+    if (character !== "" && character.isWellFormed()) {
+      out.addUtf8(character);
+      return undefined;
+    }
+    this.#tokenOffset = start;
+    return isEscape
+      ? `invalid ${this.#text[start + 1] === "u" ? "unicode " : ""}escape code`
+      : "unexpected end of string";
   }
 
   /** As in C, the document ends with a zero. */
@@ -195,4 +232,8 @@ export class JsonDecoder {
   #expected(what: string): never {
     return this.#lua.fail(`Expected ${what} but found ${this.#token} at character ${this.#tokenOffset + 1}`);
   }
+}
+
+function isDigit(byte: number): boolean {
+  return byte >= Byte.zero && byte <= Byte.nine;
 }

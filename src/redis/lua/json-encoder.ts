@@ -12,19 +12,20 @@ const escapes: readonly (string | undefined)[] = Array.from({ length: 256 }, (_,
   return escaped === character ? undefined : escaped;
 });
 
+const powersOfTen: readonly number[] = Array.from({ length: 15 }, (_, exponent) => 10 ** exponent);
+
 /** What C's `%g` gives, if it has no exponent and JavaScript rounds it the same way. */
 function plainDecimal(value: number, precision: number): string | undefined {
   const magnitude = Math.abs(value);
   if (Object.is(value, 0)) return "0";
-  if (!(magnitude >= 1e-4 && magnitude < 10 ** precision)) return undefined;
+  if (!(magnitude >= 1e-4 && magnitude < powersOfTen[precision]!)) return undefined;
+  const shortest = String(value);
+  if (Number.isInteger(value) || shortest.length <= precision) return shortest;
   // C and JavaScript round exact ties differently, and only numbers with few binary places can be ties.
-  if (Number.isInteger(value * 2 ** 20)) {
-    const exact = String(value);
-    return Number.isInteger(value) || exact.length <= precision ? exact : undefined;
-  }
+  if (Number.isInteger(value * 2 ** 20)) return undefined;
   const rounded = value.toPrecision(precision);
   if (rounded.includes("e")) return undefined;
-  return rounded.includes(".") ? rounded.replace(/\.?0+$/, "") : rounded;
+  return rounded.endsWith("0") && rounded.includes(".") ? rounded.replace(/\.?0+$/, "") : rounded;
 }
 
 export class JsonEncoder {

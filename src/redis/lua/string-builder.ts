@@ -15,11 +15,24 @@ export class StringBuilder {
     return this.#buffer.subarray(0, this.length);
   }
 
+  cleared(): this {
+    this.length = 0;
+    return this;
+  }
+
   /** One character per byte. */
   add(text: string): void {
     const buffer = this.#reserve(text.length);
     if (text.length > shortCharsMax) this.length += buffer.write(text, this.length, "latin1");
     else for (let i = 0; i < text.length; i++) buffer[this.length++] = text.charCodeAt(i);
+  }
+
+  addUtf8(text: string): void {
+    this.length += this.#reserve(3 * text.length).write(text, this.length);
+  }
+
+  addByte(byte: number): void {
+    this.#reserve(1)[this.length++] = byte;
   }
 
   addBytes(bytes: Uint8Array, from = 0, to: number = bytes.length): void {
