@@ -8,6 +8,7 @@ import { lockOperationOf, optionsIn, TokenFlag } from "../../node/protocol/lock-
 import { Transaction } from "../../node/transactions/transaction.ts";
 import { CoroutineRunner } from "./runners/coroutine-runner.ts";
 import { ThreadRunner } from "./runners/thread-runner.ts";
+import { ScriptTimeout } from "./timeout.ts";
 
 const upTo = (length: number): number[] => Array.from({ length }, (_, i) => i + 1);
 const keysUpTo = (length: number): string[] => upTo(length).map((i) => `k${i}`);
@@ -175,6 +176,17 @@ test("a script that needed a thread starts in one next time", async () => {
   expect([await redis.eval(script, 0), start.mock.calls]).toEqual([2, []]);
 });
 
+test("a script with too many steps for the main thread keeps starting in a thread, however quick it is there", async () => {
+  vi.spyOn(ScriptTimeout.prototype, "elapsedMs", "get").mockReturnValue(0);
+  const script = `if ARGV[1] == "heavy" then ${compute} end return redis.call("incr", "a")`;
+  await redis.eval(script, 0, "heavy");
+  const start = vi.spyOn(CoroutineRunner.prototype, "start");
+  for (const load of ["heavy", "heavy", "light"]) await redis.eval(script, 0, load);
+  expect(start).not.toHaveBeenCalled();
+  await redis.eval(script, 0, "light");
+  expect(start).toHaveBeenCalledOnce();
+});
+
 test("a suspended script survives the loss of its interpreter", async () => {
   const other = cluster.client(0);
   await other.ping();
@@ -191,6 +203,13 @@ test("a script sums a hash of 50,000 fields", async () => {
   await redis.hset("h", ...upTo(50_000).flatMap((i) => [`f${i}`, i]));
   const script = `local n = 0 for _, v in ipairs(redis.call("hvals", KEYS[1])) do n = n + v end return n`;
   expect(await redis.eval(script, 1, "h")).toBe(1_250_025_000);
+});
+
+test("cjson decodes 300 KB of escape sequences without a thread", async () => {
+  const thread = vi.spyOn(ThreadRunner.prototype, "start");
+  const text = '"\n'.repeat(75_000);
+  expect(await redis.eval("return cjson.decode(ARGV[1])", 1, "k", JSON.stringify(text))).toBe(text);
+  expect(thread).not.toHaveBeenCalled();
 });
 
 test("cjson decodes and encodes 5 MB", async () => {

@@ -12,7 +12,7 @@ import { joined } from "../execution/operation-list.ts";
 import { permissionRefusal } from "../execution/permission.ts";
 import type { Plan } from "../execution/plan.ts";
 import { ReplyBuffer } from "../execution/reply-buffer.ts";
-import { planOf } from "../execution/reply-plan.ts";
+import { planOf, writeReply } from "../execution/reply-plan.ts";
 import { PlanWriter } from "../execution/reply-plan-writer.ts";
 import { isErrorReply } from "../lua/conversions.ts";
 import { limitError } from "../lua/engine.ts";
@@ -22,6 +22,7 @@ import { keyPositions } from "../registry/key-positions.ts";
 import { parseDatabase, storedArgs } from "../registry/stored-keys.ts";
 import { type Environment, isPublish, timeReply } from "./environment.ts";
 import type { Evaluation } from "./evaluation.ts";
+import { type Prefetched, ReadAhead, readAheadKeysMin, type Series } from "./read-ahead.ts";
 import type { ScriptTimeout } from "./timeout.ts";
 
 /** The limit on multi-step commands in one wave, each of which may hold a large value. */
@@ -29,6 +30,9 @@ const handlersMax = 16;
 /** Messages are kept until the script commits. */
 const publishedBytesMax = 64 * 1024 * 1024;
 const messageOverheadBytes = 500;
+/** The limit on the arguments of deferred commands, each of which counts as {@link argumentOverheadBytes} more. */
+const deferredBytesMax = 1024 * 1024;
+const argumentOverheadBytes = 256;
 
 export interface BatchResult {
   /** Why the script must be rolled back: a limit error, or the failure of its transaction. */
@@ -48,6 +52,8 @@ interface Step {
   readonly work: Plan | Handler;
   /** Whether the command may move data from one partition to another. */
   readonly mayMove?: boolean;
+  /** Set for a read that the script waits for, and whose successors may be read ahead. */
+  readonly series?: Series | undefined;
 }
 
 export class ScriptCommands {
@@ -59,6 +65,10 @@ export class ScriptCommands {
   readonly #timeout: ScriptTimeout;
   /** Undefined if the script runs alone on its connection, and so may use any key. */
   readonly #allowedKeys: ReadonlySet<string> | undefined;
+  readonly #readAhead: ReadAhead | undefined;
+  /** The steps that haven't been sent. */
+  readonly #deferred: Step[] = [];
+  #deferredBytes = 0;
   #database: number;
   #time: Promise<Buffer> | undefined;
   #publishedBytes = 0;
@@ -71,29 +81,65 @@ export class ScriptCommands {
     this.#database = call.database;
     if (evaluation.script.usesDeclaredKeys)
       this.#allowedKeys = new Set(evaluation.keys.map((key) => clientKey(key).toString("latin1")));
+    // Client tracking has to see each command.
+    if (evaluation.keys.length >= readAheadKeysMin && call.session.tracking === undefined)
+      this.#readAhead = new ReadAhead(call, environment.definitions, evaluation.keys);
+  }
+
+  /** Whether the next batch begins with commands of earlier ones. */
+  get hasDeferred(): boolean {
+    return this.#deferred.length > 0;
+  }
+
+  /** Frees what was read ahead. */
+  end(): void {
+    this.#readAhead?.clear();
   }
 
   /** `isAwaited`: the script waits for the reply to the last command. */
   execute(commands: readonly ScriptCommand[], isAwaited: boolean, done: (result: BatchResult) => void): void {
-    const steps = commands.map((command) => this.#stepOf(command, commands.length > 1));
     const result: BatchResult = { failure: undefined, isMispredicted: false, reply: undefined };
-    const awaited = isAwaited ? steps.at(-1) : undefined;
+    const isBatched = this.#deferred.length + commands.length > 1;
+    for (const [i, command] of commands.entries()) {
+      const step = this.#stepOf(command, isBatched, isAwaited && i === commands.length - 1);
+      if (step instanceof Uint8Array) result.reply = step;
+      else this.#defer(step);
+    }
+    // A reply that was read ahead doesn't depend on the steps before it, so they can join a larger batch.
+    const steps =
+      result.reply === undefined || this.#deferredBytes > deferredBytesMax ? this.#takeDeferred() : [];
+    const awaited = isAwaited && result.reply === undefined ? steps.at(-1) : undefined;
     if (this.#publishedBytes > publishedBytesMax) this.failure = limitError("memory");
+    let series = awaited?.series;
     const continueAt = (from: number): void => {
       if (from < steps.length) result.failure ??= this.failure;
       result.failure = this.#call.attempt!.transaction.error?.message ?? result.failure;
-      if (from === steps.length || result.failure !== undefined || result.isMispredicted) {
+      const isOver = from === steps.length && series === undefined;
+      if (isOver || result.failure !== undefined || result.isMispredicted) {
         done(result);
         return;
       }
       const wave = waveAt(steps, from);
-      this.#timeout.commandsSent();
-      this.#send(wave, awaited, result, () => {
+      const answered = (): void => {
+        if (wave.length === 0) series = undefined;
         this.#timeout.commandsAnswered();
         this.#call.work(() => continueAt(from + wave.length));
-      });
+      };
+      this.#timeout.commandsSent();
+      if (wave.length > 0) this.#send(wave, awaited, result, answered);
+      else this.#readAhead!.fetch(series!, answered);
     };
     continueAt(0);
+  }
+
+  #defer(step: Step): void {
+    this.#deferred.push(step);
+    for (const { length } of step.command.args) this.#deferredBytes += argumentOverheadBytes + length;
+  }
+
+  #takeDeferred(): Step[] {
+    this.#deferredBytes = 0;
+    return this.#deferred.splice(0);
   }
 
   #send(wave: readonly Step[], awaited: Step | undefined, result: BatchResult, ended: () => void): void {
@@ -132,8 +178,8 @@ export class ScriptCommands {
     if (this.failure !== undefined) this.#call.attempt!.transaction.abort(limitFailure(this.failure));
   }
 
-  /** `isBatched`: there are other commands, whose order matters. */
-  #stepOf(command: ScriptCommand, isBatched: boolean): Step {
+  /** Returns the reply instead if it was read ahead. `isBatched`: there are other commands, whose order matters. */
+  #stepOf(command: ScriptCommand, isBatched: boolean, isAwaited: boolean): Step | Buffer {
     const local = (work: Handler): Step => ({ command, slots: [], work });
     if (command.need === Need.permission) return local((part) => checkPermission(part, command.args));
     const spec = this.#admit(command.args);
@@ -151,6 +197,10 @@ export class ScriptCommands {
     const database = this.#database;
     const args = storedArgs(spec, command.args, database);
     if (isPublish(spec)) this.#publishedBytes += messageOverheadBytes + args[1]!.length + args[2]!.length;
+    this.#readAhead?.invalidate(spec, args);
+    const series = isAwaited ? this.#readAhead?.seriesOf(spec, args) : undefined;
+    const prefetched = series && this.#readAhead!.take(series);
+    if (prefetched !== undefined) return this.#replyOf(spec, command, prefetched);
     const handler: Handler = (part) => part.handle({ spec, args, database });
     const positions = keyPositions(spec, args) ?? [];
     const { across, isolation = "strict" } = this.#environment.definitions[spec.name]!;
@@ -161,10 +211,19 @@ export class ScriptCommands {
       spec.flags.has("write");
     // The destination of MOVE is not among its keys.
     if (!isBatched || spec.coversKeyspace || spec.name === "move")
-      return { command, slots: undefined, work: handler, mayMove };
+      return { command, slots: undefined, work: handler, mayMove, series };
     const slots = positions.map((i) => slotOf(args[i]!));
     const plan = this.#joinablePlan(spec, args);
-    return plan === undefined ? { command, slots, work: handler, mayMove } : { command, slots, work: plan };
+    return { command, slots, work: plan ?? handler, mayMove: mayMove && plan === undefined, series };
+  }
+
+  /** Counts the call, because the command bypasses its handler. */
+  #replyOf({ name }: CommandSpec, { protocol }: ScriptCommand, { plan, result }: Prefetched): Buffer {
+    const { context } = this.#call;
+    const out = new ReplyBuffer<Handler>(context.buffers, protocol);
+    context.counts.of(name).calls++;
+    writeReply({ out, context }, plan, result);
+    return out.drain();
   }
 
   /** Counts the call, because the command then bypasses its handler. Client tracking has to see each command. */

@@ -26,7 +26,7 @@ import { ScriptTimeout, type TimeoutListener } from "./timeout.ts";
  * up first.
  */
 const lockWaitMs = 400;
-/** A script that ends sooner in a thread starts on the main thread again next time. */
+/** A script that ends sooner in a thread starts on the main thread again next time, unless it took too many steps for that. */
 const shortRunMs = 20;
 
 export interface ScriptResources {
@@ -71,6 +71,8 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
   readonly #runner: Runner;
   readonly #timeout: ScriptTimeout;
   #state: "computing" | "executing" | "ended" = "computing";
+  /** The index of the first command in the batch that is executed next. */
+  #batchFrom = 0;
 
   constructor(call: Call, evaluation: Evaluation, invocation: Invocation, resources: ScriptResources) {
     const { environment, engine, threads } = resources;
@@ -116,9 +118,9 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
     });
   }
 
-  finished(commands: readonly ScriptCommand[], reply: Buffer): void {
+  finished(commands: readonly ScriptCommand[], reply: Buffer, isHeavy: boolean): void {
     const { script } = this.#evaluation;
-    if (script.threadReason === "long" && this.#timeout.elapsedMs < shortRunMs)
+    if (script.threadReason === "long" && !isHeavy && this.#timeout.elapsedMs < shortRunMs)
       script.threadReason = undefined;
     this.#execute(commands, false, () => {
       writeScriptReply(this.#call.out, reply);
@@ -167,12 +169,12 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
     isAwaited: boolean,
     then: (result: BatchResult) => void,
   ): void {
-    const position = this.#timeout.commands;
+    if (!this.#commands.hasDeferred) this.#batchFrom = this.#timeout.commands;
     this.#timeout.commands += commands.length;
     if (this.#timeout.commands > shortCommandsMax) this.#transaction.continueAsLong(this.#lockWaitMs);
     this.#enter("executing");
     const executed = (result: BatchResult): void => {
-      if (result.isMispredicted && this.#transaction.error === undefined) this.#mispredicted(position);
+      if (result.isMispredicted && this.#transaction.error === undefined) this.#mispredicted();
       else if (result.failure !== undefined) this.#fail(result.failure);
       else then(result);
     };
@@ -184,13 +186,10 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
     return Math.ceil(Math.min(lockWaitMs + elapsedMs, Math.max(leftMs, 1)));
   };
 
-  /**
-   * `position` is the index of the batch's first command. The rerun waits for each command from there on, and
-   * a second rerun waits for all commands.
-   */
-  #mispredicted(position: number): void {
+  /** The rerun waits for each command from the batch's first on, and a second rerun waits for all commands. */
+  #mispredicted(): void {
     const findings = this.#findings;
-    findings.checkedFrom = findings.checkedFrom === Number.POSITIVE_INFINITY ? position : 0;
+    findings.checkedFrom = findings.checkedFrom === Number.POSITIVE_INFINITY ? this.#batchFrom : 0;
     this.#rerun("the script had to be rerun after a command failed");
   }
 
@@ -207,6 +206,7 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
   #end(): void {
     this.#enter("ended");
     this.#timeout.end();
+    this.#commands.end();
     this.#transaction.continueAsUsual();
     this.#runner.stop();
     this.#call.end();

@@ -70,7 +70,7 @@ export class CoroutineRunner implements Runner, ScriptHost {
     const commands = this.#buffer.take();
     this.#steps = Math.min(this.#steps - run.steps + commands.length * stepsPerCommand, stepsMax);
     if (failure !== undefined) this.#listener.needsThread("long");
-    else if (!run.isSuspended) this.#listener.finished(commands, this.#out.drain());
+    else if (!run.isSuspended) this.#listener.finished(commands, this.#out.drain(), false);
     else if (run.yielded === undefined) this.#listener.needsThread("cannotYield");
     else this.#listener.suspended(commands);
   }

@@ -13,8 +13,11 @@ export interface RunnerOptions {
 export interface RunnerListener {
   /** The script waits for the reply to the last of these commands. */
   suspended(commands: readonly ScriptCommand[]): void;
-  /** The script has returned or raised an error. Its reply counts once these commands have been executed. */
-  finished(commands: readonly ScriptCommand[], reply: Buffer): void;
+  /**
+   * The script has returned or raised an error. Its reply counts once these commands have been executed. `isHeavy`: it took
+   * more steps than the main thread allows.
+   */
+  finished(commands: readonly ScriptCommand[], reply: Buffer, isHeavy: boolean): void;
   /** The script has exceeded a limit. */
   failed(error: string): void;
   /** The script starts or stops waiting for a thread, or for memory, that other scripts are using. */

@@ -25,7 +25,12 @@ export interface StartMessage extends Omit<RunnerOptions, "invocation"> {
 
 export type ThreadMessage =
   | { readonly kind: "suspended"; readonly commands: ArrayBuffer }
-  | { readonly kind: "finished"; readonly commands: ArrayBuffer; readonly reply: ArrayBuffer }
+  | {
+      readonly kind: "finished";
+      readonly commands: ArrayBuffer;
+      readonly reply: ArrayBuffer;
+      readonly isHeavy: boolean;
+    }
   | { readonly kind: "failed"; readonly error: string }
   | { readonly kind: "log"; readonly level: number; readonly message: string }
   /** The thread waits for an empty reply before it takes much memory. */

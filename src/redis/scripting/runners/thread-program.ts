@@ -20,6 +20,8 @@ import {
 const port = parentPort!;
 const data = workerData as ThreadData;
 const buffers = new BufferPool();
+/** The running script has taken more steps than the main thread allows. */
+let isHeavy = false;
 const engine = new Engine({
   module: () => data.module,
   beforeGrowth() {
@@ -28,6 +30,7 @@ const engine = new Engine({
   },
   refill() {
     checkStopFlag();
+    isHeavy = true;
     return stepsMax;
   },
 });
@@ -67,11 +70,12 @@ function execute({ invocation, protocol, checks }: RunnerOptions): void {
     log: (level, message) => send({ kind: "log", level, message }),
     monotonicMs: systemRuntime.monotonicMs,
   });
+  isHeavy = false;
   const error = engine.start(run, out, stepsMax);
   if (error !== undefined) send({ kind: "failed", error });
   else {
     const [commands, reply] = [encodeCommands(buffer.take()), transferable(out.drain())];
-    send({ kind: "finished", commands, reply }, [commands, reply]);
+    send({ kind: "finished", commands, reply, isHeavy }, [commands, reply]);
   }
 }
 

@@ -55,7 +55,7 @@ export class ThreadRunner implements Runner, ThreadListener {
         listener.suspended(decodeCommands(message.commands));
         break;
       case "finished":
-        listener.finished(decodeCommands(message.commands), Buffer.from(message.reply));
+        listener.finished(decodeCommands(message.commands), Buffer.from(message.reply), message.isHeavy);
         break;
       case "failed":
         listener.failed(message.error);
