@@ -37,6 +37,8 @@ export interface CommandMetadata {
   readonly runsInMulti?: true;
   /** The command is allowed while a RESP2 connection is subscribed. */
   readonly runsSubscribed?: true;
+  /** Each argument has an effect and a reply of its own, so consecutive requests of a pipeline can execute as one. */
+  readonly repliesPerArgument?: true;
   /** The command reads or changes keys that it doesn't name, so the user must have access to all keys. */
   readonly needsAllKeys?: true;
 }

@@ -55,6 +55,8 @@ export interface CommandSpec {
   readonly needsNoAuth: boolean;
   /** Allowed while a RESP2 connection is subscribed. */
   readonly runsSubscribed: boolean;
+  /** Consecutive requests can be merged by joining their arguments. */
+  readonly repliesPerArgument: boolean;
 }
 
 /** Only the presence of a handler matters here. */
@@ -158,6 +160,7 @@ function specOf(name: string, declared: Declared): MutableSpec {
     runsInMulti: declared.runsInMulti === true,
     needsNoAuth: flags.has("no_auth"),
     runsSubscribed: declared.runsSubscribed === true,
+    repliesPerArgument: declared.repliesPerArgument === true,
   };
 }
 

@@ -33,6 +33,7 @@ import type { ReplyWriter } from "../resp/writer.ts";
 import { Backlog } from "./backlog.ts";
 import { CallQueue, isAlone } from "./call-queue.ts";
 import { RequestIntake, readSizeBytesMax, sizeOfArgs } from "./intake.ts";
+import { mergeNext } from "./merged-requests.ts";
 import { type RequestBatch, type Requester, Taken } from "./request-batch.ts";
 import { Throttle } from "./throttle.ts";
 import { ConnectionPace, type Ticks, type TickTask } from "./ticks.ts";
@@ -293,7 +294,6 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
     } finally {
       this.#processing = false;
     }
-    if (this.out.size > 0) this.#pace.schedule();
   }
 
   #process(): void {
@@ -420,7 +420,8 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
     // request.
     if (this.socket.hasLeft === true && this.transaction === undefined && isReadOnly(spec)) return;
     const database = this.transaction?.database ?? this.database;
-    const args = storedArgs(spec, sent, database);
+    const mayMerge = spec.repliesPerArgument && this.transaction === undefined;
+    const args = mayMerge ? mergeNext(this, this.intake, spec, sent) : storedArgs(spec, sent, database);
     if (this.transaction !== undefined && !spec.runsInMulti) {
       const isQueued = this.queue(this.transaction, { spec, args, database }, this.intake.requestBytes);
       if (isQueued) this.#answer((call) => call.simple("QUEUED"));
@@ -530,8 +531,9 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
         this.#pace.schedule();
       } else this.#continue();
     }
-    // The first replies of a pipeline go out with the rest of their group, which saves a socket write.
-    const mayHold = this.#wasIdle && mayRest && this.#calls.isOneGroup && this.out.size < heldBytesMax;
+    // The first replies of a pipeline go out with the rest of their group or transaction, which saves a socket write.
+    const awaitsRest = this.#calls.isOneGroup || (this.#calls.isBlocked && this.lastCommand === "exec");
+    const mayHold = this.#wasIdle && mayRest && awaitsRest && this.out.size < heldBytesMax;
     this.#wasIdle = false;
     if (!mayHold) this.flush();
     this.#backlog.reportUsage();

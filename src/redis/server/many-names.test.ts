@@ -1,5 +1,6 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { askRedis, startRedisNode } from "../../../tests/support/redis/node.ts";
+import { Backplane } from "../pubsub/backplane.ts";
 
 /** Several times more than one tick processes, and than one reply buffer holds. */
 const count = 20_000;
@@ -26,6 +27,40 @@ test("commands with more names than one tick processes get a complete reply", as
   expect(rest.slice(0, 5)).toEqual(["+RESET", `*${2 * count}`, "$2", "c0", ":0"]);
   expect(rest.slice(2 + 3 * count, 2 + 3 * count + 3)).toEqual(["*0", `*${count}`, "$2"]);
   expect(rest).toHaveLength(2 + 3 * count + 2 + 2 * count);
+});
+
+test.for(["", "p", "s"])("pipelined %ssubscribe requests wait for the other nodes together", async (kind) => {
+  const { port } = await startRedisNode();
+  const waits = vi.spyOn(Backplane.prototype, "whenAnnounced");
+  onTestFinished(() => waits.mockRestore());
+  const some = names.slice(0, 3_000);
+  const words = [`${kind}subscribe`, `${kind}unsubscribe`];
+  const lines = await askRedis(port, [
+    ...words.flatMap((word) => some.map((name) => [word, name])),
+    ["GET", "k"],
+    ["INFO", "commandstats"],
+  ]);
+  const counts = [...some.map((_, i) => i + 1), ...some.map((_, i) => some.length - i - 1)];
+  expect(lines.filter((line) => line.startsWith(":"))).toEqual(counts.map((count) => `:${count}`));
+  expect(lines[12 * some.length]).toBe("$-1");
+  for (const word of words) expect(lines.join()).toContain(`cmdstat_${word}:calls=3000,`);
+  expect(waits.mock.calls.length).toBeLessThan(60);
+});
+
+test("a request that fails or has no names keeps its own reply among pipelined subscriptions", async () => {
+  const { port } = await startRedisNode();
+  const lines = await askRedis(port, [
+    ["SUBSCRIBE", "a"],
+    ["SUBSCRIBE", "x".repeat(20_000)],
+    ["SUBSCRIBE", "b"],
+    ["SUBSCRIBE"],
+    ["SUBSCRIBE", "c"],
+    ["UNSUBSCRIBE", "b"],
+    ["UNSUBSCRIBE"],
+    ["UNSUBSCRIBE", "d"],
+  ]);
+  const summary = lines.filter((line) => /^([a-d]$|[-:])/.test(line)).map((line) => line.slice(0, 4));
+  expect(summary.join(" ")).toBe("a :1 -ERR b :2 -ERR c :3 b :2 a :1 c :0 d :0");
 });
 
 test("oversized keys, scripts, ID lists and hashes are rejected by their length alone", async () => {

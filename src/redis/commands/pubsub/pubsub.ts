@@ -133,6 +133,7 @@ export const pubsubCommands = defineCommands("pubsub", {
     channels: "all",
     runsAlone: true,
     runsSubscribed: true,
+    repliesPerArgument: true,
     handle: subscribe("subscribe", "channels"),
   },
   psubscribe: {
@@ -144,6 +145,7 @@ export const pubsubCommands = defineCommands("pubsub", {
     channels: "patterns",
     runsAlone: true,
     runsSubscribed: true,
+    repliesPerArgument: true,
     handle: subscribe("psubscribe", "patterns"),
   },
   ssubscribe: {
@@ -156,6 +158,7 @@ export const pubsubCommands = defineCommands("pubsub", {
     channels: "all",
     runsAlone: true,
     runsSubscribed: true,
+    repliesPerArgument: true,
     handle: subscribe("ssubscribe", "shards"),
   },
   unsubscribe: {
@@ -166,6 +169,7 @@ export const pubsubCommands = defineCommands("pubsub", {
     categories: "pubsub slow",
     runsAlone: true,
     runsSubscribed: true,
+    repliesPerArgument: true,
     handle: unsubscribe("unsubscribe", "channels"),
   },
   punsubscribe: {
@@ -176,6 +180,7 @@ export const pubsubCommands = defineCommands("pubsub", {
     categories: "pubsub slow",
     runsAlone: true,
     runsSubscribed: true,
+    repliesPerArgument: true,
     handle: unsubscribe("punsubscribe", "patterns"),
   },
   sunsubscribe: {
@@ -187,6 +192,7 @@ export const pubsubCommands = defineCommands("pubsub", {
     keys: [keysFrom(1, "not_key")],
     runsAlone: true,
     runsSubscribed: true,
+    repliesPerArgument: true,
     handle: unsubscribe("sunsubscribe", "shards"),
   },
   publish: {
