@@ -25,11 +25,12 @@ const keyOverheadBytes = 64;
 /**
  * How a command that takes several steps is isolated.
  * - `strict`: its writes depend on its reads, so it restarts or fails if it loses a lock.
+ * - `reading`: as `strict`, for a command that only reads. Other readers need not wait for it.
  * - `resumable`: once it has written, it finishes even if it loses a lock.
  * - `bulk`: the same, and it takes no locks if it is very large.
  * - `shared`: as `bulk`, for a command that only reads. Other readers need not wait for it.
  */
-export type Isolation = "strict" | "resumable" | "bulk" | "shared";
+export type Isolation = "strict" | "reading" | "resumable" | "bulk" | "shared";
 
 export interface Isolated {
   readonly isolation: Isolation;
@@ -47,7 +48,7 @@ export function isolated(handler: Handler, isolation: Isolation = "strict"): Han
 /** If the call is already in a transaction, the handler joins it. Before the node has joined, the call fails. */
 export function isolate(call: Call, work: Isolated): void {
   if (call.attempt !== undefined) {
-    if (work.isolation === "strict") call.attempt.transaction.requireIsolation();
+    if (isStrict(work)) call.attempt.transaction.requireIsolation();
     work.handler(call);
     return;
   }
@@ -66,12 +67,12 @@ async function run(call: Call, work: Isolated): Promise<void> {
       {
         scope,
         isSpeculative: work.requests.some(({ spec }) => spec.group === "scripting"),
-        isReadOnly: work.isolation === "shared",
+        isReadOnly: work.isolation === "reading" || work.isolation === "shared",
         execute: (request, done) => call.execute(request, done),
       },
       (transaction) => {
         last?.discard();
-        if (work.isolation === "strict") transaction.requireIsolation();
+        if (isStrict(work)) transaction.requireIsolation();
         last = new BufferedAttempt(call, transaction);
         return last.run(work.handler);
       },
@@ -83,6 +84,10 @@ async function run(call: Call, work: Isolated): Promise<void> {
     return mayStream ? work.handler(call) : call.fail(error);
   }
   last!.deliver();
+}
+
+function isStrict({ isolation }: Isolated): boolean {
+  return isolation === "strict" || isolation === "reading";
 }
 
 function isBulk({ isolation }: Isolated): boolean {

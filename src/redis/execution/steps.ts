@@ -1,4 +1,5 @@
 /** Long commands as generators. The scheduler resumes them, so other clients are served between any two steps. */
+import type { RingcacheError } from "../../base/errors.ts";
 import { atomicBatchOf, type Operation, type Request } from "../../engine/keyspace/operation.ts";
 import { detached, type Failure, isFailure, type Result } from "../../engine/keyspace/result.ts";
 import { type Events, labelOf } from "../../engine/operations/types/label.ts";
@@ -7,16 +8,20 @@ import type { Call, Handler } from "./call.ts";
 /**
  * What a command can yield:
  * - a request, to get its result;
+ * - several requests, to execute them concurrently and get a list of their results;
  * - a failure, to end with that error;
  * - `holdBytes`, to count memory that it keeps until it ends;
  * - nothing, to let others run.
  */
 export type Steps<T = void> = Generator<
-  Request | Failure | { readonly holdBytes: number } | undefined,
+  Request | Request[] | Failure | { readonly holdBytes: number } | undefined,
   T,
   Result
 >;
 
+/** Limits on the requests that a command has in flight, and on their results. */
+export const concurrentRequestsMax = 256;
+const concurrentBytesMax = 1024 * 1024;
 const heldBytesMax = 64 * 1024 * 1024;
 const holdsTooMuch = `ERR OPERATION_TOO_LARGE the result of a command is limited to ${heldBytesMax} bytes`;
 
@@ -39,9 +44,23 @@ function runSteps(call: Call, steps: Steps): void {
     else if (step === undefined) resume(null);
     else if ("failure" in step) finish(() => call.error(step.failure));
     else if ("holdBytes" in step) hold(step.holdBytes);
-    else {
-      call.execute(step, (error, result) =>
-        error === undefined ? resume(detached(result)) : finish(() => call.fail(error)),
+    else if (Array.isArray(step)) executeAll(step, resume);
+    else executeAll([step], ([result]) => resume(result!));
+  };
+  const executeAll = (requests: readonly Request[], then: (results: Result[]) => void): void => {
+    const results = new Array<Result>(requests.length);
+    let left = requests.length;
+    let failure: RingcacheError | undefined;
+    if (left === 0) then(results);
+    for (const [i, request] of requests.entries()) {
+      call.work(() =>
+        call.execute(request, (error, result) => {
+          failure ??= error;
+          results[i] = detached(result);
+          if (--left > 0) return;
+          if (failure === undefined) then(results);
+          else finish(() => call.fail(failure!));
+        }),
       );
     }
   };
@@ -65,6 +84,24 @@ export function* checked<T extends Result>(result: Result): Steps<T> {
 /** Executes the operation, and ends the command if it fails. */
 export function* ask<T extends Result>(operation: Operation): Steps<T> {
   return yield* checked<T>(yield operation);
+}
+
+/**
+ * Executes reads concurrently, and visits their results in order. Ends the command if one fails. `resultBytes` is an upper
+ * bound for each result.
+ */
+export function* askEach<T extends Result>(
+  reads: readonly Operation[],
+  resultBytes: number,
+  visit: (result: T) => void,
+): Steps {
+  const width = Math.min(Math.ceil(concurrentBytesMax / resultBytes), concurrentRequestsMax);
+  for (let from = 0; from < reads.length; from += width) {
+    for (const result of (yield reads.slice(from, from + width)) as Result[]) {
+      visit(yield* checked<T>(result));
+      yield;
+    }
+  }
 }
 
 /** Executes the chunks of one write under a lock. Only the first that changes the key sends a notification. */

@@ -3,7 +3,7 @@ import { Type } from "../../../storage/extension.ts";
 import type { HashSeed } from "../../../storage/hash.ts";
 import { Span } from "../../../storage/span.ts";
 import { compareNames, Names } from "../../keyspace/names.ts";
-import { countOf, Edit, PackedCursor } from "../../keyspace/packed.ts";
+import { Edit, PackedCursor } from "../../keyspace/packed.ts";
 
 export const Combination = { union: 0, intersection: 1, difference: 2 } as const;
 export type Combination = (typeof Combination)[keyof typeof Combination];
@@ -21,20 +21,12 @@ const edit = new Edit();
 export interface Combined {
   /** `Type.set` or `Type.sortedSet`: the scores of a set's members are 1. */
   readonly type: number;
-  /** The packed members; empty if the key is missing. */
+  /** The packed members; empty if the key is missing. Those that can't affect the result may be left out. */
   readonly members: Span;
+  /** The number of members, including any that were left out. */
+  readonly count: number;
   /** The multiplier for this input's scores. */
   readonly weight: number;
-}
-
-/** Whether there are few enough members to {@link combine}. */
-export function mayCombine(inputs: readonly Combined[]): boolean {
-  let count = 0;
-  for (const { type, members } of inputs) {
-    const all = new PackedCursor(type, members);
-    while (count <= combinedMembersMax && all.next()) count++;
-  }
-  return count <= combinedMembersMax;
 }
 
 /** Returns the packed result: a sorted set if `aggregate` is given, else a set. */
@@ -87,9 +79,7 @@ function packed(chosen: readonly number[], spans: readonly Span[], scores?: Floa
 
 /** Redis's order, which decides how sums are rounded. */
 function smallestFirst(inputs: readonly Combined[]): Combined[] {
-  return inputs
-    .map((input) => ({ ...input, count: countOf(input.type, input.members) }))
-    .sort((a, b) => a.count - b.count);
+  return inputs.toSorted((a, b) => a.count - b.count);
 }
 
 /** NaN becomes 0. Redis omits that for the later inputs of an intersection. */

@@ -3,24 +3,26 @@
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { Names } from "../../keyspace/names.ts";
 import type { Operation } from "../../keyspace/operation.ts";
-import { countOf, tooMany } from "../../keyspace/packed.ts";
+import { countOf, PackedCursor, tooMany } from "../../keyspace/packed.ts";
 import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
 import { storeCollection } from "./collections.ts";
 import {
   type Aggregate,
-  type Combination,
+  Combination,
   type Combined,
   combine,
   combinedBytesMax,
   combinedMembersMax,
-  mayCombine,
 } from "./combine.ts";
-import { Large, wholeOf } from "./large.ts";
+import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
 
 /** The flags are a {@link Combination}, plus, for sorted sets, this constant times ({@link Aggregate} + 1). */
 export const aggregateFlag = 4;
+/** Looking a name up in a large collection takes about as long as reading this many members. */
+const probeRatio = 8;
 
 /** Returns the packed members of the result. */
 export const combineSets: Execute = (space, operation) => combinedOf(space, operation, operation.keys);
@@ -40,28 +42,70 @@ function typeOf({ flags }: Operation): Type {
   return flags < aggregateFlag ? Type.set : Type.sortedSet;
 }
 
+/** An input, of which only the head has been read if it is large. */
+interface Operand extends Combined {
+  readonly large: Large | undefined;
+}
+
 function combinedOf(space: Keyspace, { flags, numbers }: Operation, keys: readonly Key[]): Span | Failure {
-  const inputs: Combined[] = [];
-  let sizeBytes = 0;
+  const operands: Operand[] = [];
+  let packedBytes = 0;
   for (const [i, key] of keys.entries()) {
     const found = space.read(key);
-    const { type } = space;
-    const isSet = type === Type.set || (type === Type.sortedSet && flags >= aggregateFlag);
-    if (found !== null && !isSet) return wrongType;
-    if (space.isLarge && Large.of(space, key, type, found!).head.count > combinedMembersMax) return tooMany;
-    // The next lookup reuses the span, so a new one is made below.
-    const whole =
-      found === null ? new Span() : wholeOf(space, key, type, found, combinedBytesMax - sizeBytes);
-    if (!(whole instanceof Span)) return whole;
-    const members = new Span().of(whole.bytes, whole.from, whole.to);
-    inputs.push({ type: found === null ? Type.set : type, members, weight: numbers[i] ?? 1 });
-    sizeBytes += members.length;
+    const type = found === null ? Type.set : space.type;
+    if (type !== Type.set && !(type === Type.sortedSet && flags >= aggregateFlag)) return wrongType;
+    const large = found !== null && space.isLarge ? Large.of(space, key, type, found) : undefined;
+    // The next lookup reuses the span.
+    const members = found === null ? new Span() : new Span().of(found.bytes, found.from, found.to);
+    packedBytes += members.length;
+    if (packedBytes > combinedBytesMax) return tooMany;
+    const count = large?.head.count ?? countOf(type, members);
+    operands.push({ type, members, count, large, weight: numbers[i] ?? 1 });
   }
-  if (sizeBytes > combinedBytesMax || !mayCombine(inputs)) return tooMany;
   const kind = (flags % aggregateFlag) as Combination;
+  const inputs = inputsOf(kind, operands);
+  if (inputs === undefined) return tooMany;
   const aggregate =
     flags < aggregateFlag ? undefined : ((Math.floor(flags / aggregateFlag) - 1) as Aggregate);
   return spanOf(combine(kind, inputs, space.store.seed, aggregate));
+}
+
+/**
+ * Reads the members that can affect the result. Those of an intersection are all in its smallest input, and those of a
+ * difference in its first, so a much larger input is only probed for them. Undefined if that is too much for one operation.
+ */
+function inputsOf(kind: Combination, operands: readonly Operand[]): Combined[] | undefined {
+  const candidates =
+    kind === Combination.intersection ? operands.reduce((a, b) => (b.count < a.count ? b : a)) : operands[0]!;
+  const probeCount = kind === Combination.union ? Number.POSITIVE_INFINITY : probeRatio * candidates.count;
+  const isProbed = ({ large, count }: Operand): boolean => large !== undefined && count > probeCount;
+  let [work, sizeBytes] = [0, 0];
+  for (const operand of operands) {
+    const { large, members } = isProbed(operand) ? candidates : operand;
+    work += isProbed(operand) ? probeCount : operand.count;
+    sizeBytes += large?.head.sizeBytes ?? members.length;
+  }
+  if (work > combinedMembersMax || sizeBytes > combinedBytesMax) return undefined;
+  const whole = ({ large, members }: Operand): Span => large?.whole() ?? members;
+  const wanted = whole(candidates);
+  return operands.map((operand) => {
+    if (isProbed(operand)) return { ...operand, members: probe(operand.large!, candidates.type, wanted) };
+    return { ...operand, members: operand === candidates ? wanted : whole(operand) };
+  });
+}
+
+/** The members of the collection that are also among `wanted`, which is packed as `type`. */
+function probe(large: Large, type: number, wanted: Span): Span {
+  const names: Span[] = [];
+  for (const all = new PackedCursor(type, wanted); all.next();)
+    names.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
+  const found: Uint8Array[] = [];
+  large.each(names, 1, (_fragment, some) => {
+    const near = new PackedCursor(large.type, large.with(some[0]!));
+    const sought = new Names(some, large.space.store.seed);
+    while (sought.next(near) >= 0) found.push(near.bytes.subarray(near.from, near.end));
+  });
+  return spanOf(Buffer.concat(found));
 }
 
 /** Replaces the key's value with these members, and returns their count. */

@@ -89,7 +89,7 @@ function* inChunks(call: Call, request: Combining): Steps {
   const inputs = yield* inputsOf(request);
   if (refusal !== undefined) return call.out.error(refusal);
   if (countMax !== undefined) {
-    const count = yield* intersectionSize(inputs, countMax);
+    const count = yield* intersectionSize(call, inputs, countMax);
     return call.out.integer(count);
   }
   const type = resultTypeOf(request);

@@ -1,6 +1,7 @@
 /** Commands on HyperLogLogs. Elements are hashed at the client's node, so only register updates travel to the owner. */
 
 import { Code, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
+import { denseBytes } from "../../../engine/operations/hyperloglog/format.ts";
 import {
   applyUpdates,
   estimate,
@@ -13,7 +14,7 @@ import { type Span, spanOf } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
-import { ask, type Steps, stepwise } from "../../execution/steps.ts";
+import { ask, askEach, type Steps, stepwise } from "../../execution/steps.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { chunksOf, isLong, isOneOperation } from "./chunked/chunked.ts";
 
@@ -47,7 +48,8 @@ const count: Planner = ([, ...keys], _nowMs, ring, _runtime, session) => {
 
 function* unionOf(keys: readonly Buffer[]): Steps<Union> {
   const union = new Union();
-  for (const key of keys) union.add((yield* ask<Span>(ofKey(Code.sketchUnion, key))).buffer);
+  const reads = keys.map((key) => ofKey(Code.sketchUnion, key));
+  yield* askEach<Span>(reads, denseBytes, ({ buffer }) => union.add(buffer));
   return union;
 }
 

@@ -1,8 +1,8 @@
 /** Commands on the whole keyspace. They visit every partition, local or remote. */
 
 import type { RingcacheError } from "../../../base/errors.ts";
-import type { Operation } from "../../../engine/keyspace/operation.ts";
-import { detached, type Result } from "../../../engine/keyspace/result.ts";
+import { atomicBatchOf, type Operation } from "../../../engine/keyspace/operation.ts";
+import { detached, type Result, resultSizeBytes } from "../../../engine/keyspace/result.ts";
 import {
   clearAll,
   clearOf,
@@ -23,6 +23,7 @@ import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { isolated } from "../../execution/isolation.ts";
 import { type Ended, executeAtomicBatch } from "../../execution/multi-key.ts";
+import { type Steps, stepwise } from "../../execution/steps.ts";
 import { longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import { ReplyWriter } from "../../resp/writer.ts";
 
@@ -38,6 +39,10 @@ const cursorFactor = 2 ** 33;
 const scanFactor = cursorFactor * slotCount;
 /** Entries among which RANDOMKEY chooses. */
 const sampleEntries = 64;
+/** Redis's is 10. Here a page takes a round trip to its owner, which costs as much as examining a hundred keys. */
+const defaultScanCount = 100;
+/** The most partitions that SCAN asks at once, if it expects all their keys to fit in one page. */
+const scannedPartitionsMax = 32;
 const scanCountMax = 100_000;
 /** The reply sizes above which KEYS fails and a SCAN page ends early. */
 const keysBytesMax = 64 * 1024 * 1024;
@@ -89,8 +94,7 @@ function overPartitions(
 
 /** The partitions that the request covers: all of them or, on the cluster port, those that this node serves. */
 function partitionsOf(call: Call, set = setOf(call)): number[] {
-  const all = Array.from({ length: partitionCount(call) }, (_, partition) => partition);
-  return set === undefined ? all : all.filter((partition) => set[partition] === 1);
+  return partitionsFrom(call, 0, partitionCount(call), set);
 }
 
 function setOf({ session, context }: Call): PartitionSet | undefined {
@@ -160,13 +164,6 @@ function keys(call: Call): void {
   );
 }
 
-function writeKeys(call: Call, found: readonly Buffer[]): void {
-  const { out } = call;
-  out.array(found.length);
-  for (const key of found) out.bulk(key);
-  call.end();
-}
-
 interface ScanOptions {
   readonly pattern: Buffer | undefined;
   readonly count: number;
@@ -178,7 +175,7 @@ interface ScanOptions {
 
 function scanOptions(args: readonly Buffer[]): ScanOptions | string {
   let pattern: Buffer | undefined;
-  let count = 10;
+  let count = defaultScanCount;
   let type: number | undefined;
   let matchesNothing = false;
   for (let i = 2; i < args.length; i += 2) {
@@ -201,62 +198,73 @@ function scanOptions(args: readonly Buffer[]): ScanOptions | string {
   return { pattern, count: Math.min(count, scanCountMax), type, matchesNothing };
 }
 
-/** Scans one partition after another until COUNT keys have been examined. */
-function scan(call: Call): void {
+/** Scans one partition after another until COUNT keys have been examined. Partitions with few keys are asked together. */
+function* scan(call: Call): Steps {
   const text = call.args[1]!.toString("latin1");
-  const given = /^\d{1,20}$/.test(text) ? Number(text) : Number.NaN;
-  if (Number.isNaN(given)) {
-    call.error("ERR invalid cursor");
-    return;
-  }
+  if (!/^\d{1,20}$/.test(text)) return call.out.error("ERR invalid cursor");
   const options = scanOptions(call.args);
-  if (typeof options === "string") {
-    call.error(options);
-    return;
-  }
+  if (typeof options === "string") return call.out.error(options);
+  const given = Number(text);
   const { mastership } = call.session.isOnClusterPort ? call.context : { mastership: undefined };
   const number = given === 0 ? (mastership?.beginScan() ?? 0) : Math.floor(given / scanFactor);
-  const set = mastership?.partitionsOfScan(number);
-  const found: Buffer[] = [];
-  let examined = 0;
-  let foundBytes = 0;
-  const end = (next: number): void => {
-    const { out } = call;
-    out.array(2);
-    out.text(String(next));
-    writeKeys(call, options.matchesNothing ? [] : found);
-  };
-  const from = (first: number, cursor: number): void => {
-    let partition = first;
-    while (set?.[partition] === 0) partition++;
-    if (partition >= partitionCount(call)) {
-      end(0);
-      return;
-    }
-    if (examined >= options.count) {
-      end(number * scanFactor + partition * cursorFactor + cursor);
-      return;
-    }
-    const asked = Math.min(options.count - examined, entriesPerPage);
-    const ended: Ended = (error, results) => {
-      if (error !== undefined) {
-        call.fail(error);
-        return;
-      }
-      const [[next, some], entries] = results as [[number, Span[]], number];
-      for (const key of visible(call, some, options.pattern)) {
-        found.push(Buffer.from(key.buffer));
-        foundBytes += key.length;
-      }
+  const found: Span[] = [];
+  const next = yield* scanFrom(
+    call,
+    given % scanFactor,
+    options,
+    mastership?.partitionsOfScan(number),
+    found,
+  );
+  const { out } = call;
+  out.array(2);
+  out.text(String(next === undefined ? 0 : number * scanFactor + next));
+  out.array(found.length);
+  for (const { bytes, from, to } of found) out.bulkOf(bytes, from, to);
+}
+
+/** Adds the keys to `found`. Returns the position at which to continue, or undefined at the end. */
+function* scanFrom(
+  call: Call,
+  position: number,
+  { count, pattern, type, matchesNothing }: ScanOptions,
+  set: PartitionSet | undefined,
+  found: Span[],
+): Steps<number | undefined> {
+  let [partition, cursor] = [Math.floor(position / cursorFactor), position % cursorFactor];
+  let [left, width, foundBytes] = [count, 1, 0];
+  for (;;) {
+    const partitions = partitionsFrom(call, partition, width, set);
+    if (partitions.length === 0) return undefined;
+    if (left <= 0) return partitions[0]! * cursorFactor + cursor;
+    const asked = Math.ceil(Math.min(left, entriesPerPage));
+    const pages = (yield partitions.map((one, i) =>
+      atomicBatchOf([pageOf(call, i === 0 ? cursor : 0, asked, pattern, type), sizeOf(call.database)], one),
+    )) as [[next: number, keys: Span[]], entries: number][];
+    let entriesMax = 1;
+    for (const [i, [[next, keys], entries]] of pages.entries()) {
+      const shown = matchesNothing ? [] : visible(call, keys, pattern);
+      found.push(...shown);
+      foundBytes += resultSizeBytes(shown);
       // Keys that don't match the pattern count as examined. An empty partition also has a small cost.
-      examined += next < cursorEnd ? asked : Math.min(entries, asked) + 0.1;
-      if (foundBytes > scanBytesMax) examined = options.count;
-      call.work(() => (next < cursorEnd ? from(partition, next) : from(partition + 1, 0)));
-    };
-    const page = pageOf(call, cursor, asked, options.pattern, options.type);
-    executeAtomicBatch(call, [page, sizeOf(call.database)], ended, partition);
-  };
-  from(Math.floor((given % scanFactor) / cursorFactor), given % cursorFactor);
+      left -= next < cursorEnd ? asked : Math.min(entries, asked) + 0.1;
+      if (foundBytes > scanBytesMax) left = 0;
+      entriesMax = Math.max(entriesMax, entries);
+      [partition, cursor] = next < cursorEnd ? [partitions[i]!, next] : [partitions[i]! + 1, 0];
+      if (next < cursorEnd || left <= 0) break;
+    }
+    width = Math.min(
+      Math.max(Math.ceil(Math.min(left, entriesPerPage) / entriesMax), 1),
+      scannedPartitionsMax,
+    );
+  }
+}
+
+/** Up to `count` partitions of the set, from `first` on. */
+function partitionsFrom(call: Call, first: number, count: number, set: PartitionSet | undefined): number[] {
+  const partitions: number[] = [];
+  for (let partition = first; partition < partitionCount(call) && partitions.length < count; partition++)
+    if (set?.[partition] !== 0) partitions.push(partition);
+  return partitions;
 }
 
 function dbsize(call: Call): void {
@@ -367,7 +375,7 @@ export const keyspaceCommands = defineCommands("generic", {
     categories: "keyspace read slow",
     tips: "nondeterministic_output request_policy:special",
     runsAlone: true,
-    handle: scan,
+    handle: stepwise(scan),
   },
   dbsize: {
     summary: "Counts the stored keys",

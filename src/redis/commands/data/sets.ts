@@ -114,6 +114,7 @@ export const setCommands = defineCommands("set", {
     keys: [keysFrom(1, "RO access")],
     runsAlone: true,
     ...combining(ofAll(Combination.intersection)),
+    isolation: "reading",
   },
   sunion: {
     summary: "Computes the members found in any of the sets",
@@ -125,6 +126,7 @@ export const setCommands = defineCommands("set", {
     keys: [keysFrom(1, "RO access")],
     runsAlone: true,
     ...combining(ofAll(Combination.union)),
+    isolation: "reading",
   },
   sdiff: {
     summary: "Computes the members of the first set that no other set has",
@@ -136,6 +138,7 @@ export const setCommands = defineCommands("set", {
     keys: [keysFrom(1, "RO access")],
     runsAlone: true,
     ...combining(ofAll(Combination.difference)),
+    isolation: "reading",
   },
   sinterstore: {
     summary: "Like SINTER, but writes the result to a key",
@@ -176,6 +179,7 @@ export const setCommands = defineCommands("set", {
     keys: [countedKeys(1, "RO access")],
     runsAlone: true,
     ...combining((args) => cardinality(Type.set, args)),
+    isolation: "reading",
   },
   sadd: {
     summary: "Adds members to a set and counts the new ones",

@@ -74,6 +74,7 @@ export const sortedCombinationCommands = defineCommands("sorted-set", {
     keys: [countedKeys(1, "RO access")],
     runsAlone: true,
     ...combining(read("zunion", union, false)),
+    isolation: "reading",
   },
   zinter: {
     summary: "Computes the members that all the sorted sets share, combining scores",
@@ -84,6 +85,7 @@ export const sortedCombinationCommands = defineCommands("sorted-set", {
     keys: [countedKeys(1, "RO access")],
     runsAlone: true,
     ...combining(read("zinter", intersection, false)),
+    isolation: "reading",
   },
   zdiff: {
     summary: "Computes the members of the first sorted set that no other has",
@@ -94,6 +96,7 @@ export const sortedCombinationCommands = defineCommands("sorted-set", {
     keys: [countedKeys(1, "RO access")],
     runsAlone: true,
     ...combining(read("zdiff", difference, false)),
+    isolation: "reading",
   },
   zunionstore: {
     summary: "Like ZUNION, but writes the result to a key",
@@ -134,5 +137,6 @@ export const sortedCombinationCommands = defineCommands("sorted-set", {
     keys: [countedKeys(1, "RO access")],
     runsAlone: true,
     ...combining((args) => cardinality(Type.sortedSet, args)),
+    isolation: "reading",
   },
 });

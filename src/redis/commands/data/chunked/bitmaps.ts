@@ -20,12 +20,8 @@ import {
   scannedBytesMax,
 } from "../../../../engine/operations/bitmaps/bit-ranges.ts";
 import type { Span } from "../../../../storage/span.ts";
-import { ask, type Steps } from "../../../execution/steps.ts";
+import { ask, askEach, type Steps } from "../../../execution/steps.ts";
 import type { Chunking } from "./chunked.ts";
-
-function lengthOf({ buffer }: Span): Steps<number> {
-  return ask<number>(ofKey(Code.length, buffer));
-}
 
 function* partsOf(scan: Operation, [first, end]: BitRange): Generator<Operation> {
   const flags = scan.flags | BitFlag.inBits | BitFlag.hasEnd;
@@ -40,7 +36,7 @@ function* partsOf(scan: Operation, [first, end]: BitRange): Generator<Operation>
 
 /** The range if it needs several operations. The value may have changed since the first attempt. */
 function* longRangeOf(scan: Operation): Steps<BitRange | undefined> {
-  const range = bitRangeOf(yield* lengthOf(scan.keys[0]!), scan);
+  const range = bitRangeOf(yield* ask<number>(ofKey(Code.length, scan.keys[0]!.buffer)), scan);
   return range[1] - range[0] > 8 * scannedBytesMax ? range : undefined;
 }
 
@@ -73,14 +69,18 @@ export const bitSearches: Chunking = {
 /** BITOP, also across partitions. */
 export function* combineBitmaps({ keys: [to, ...sources], flags }: Operation): Steps<Result> {
   const lengths: number[] = [];
-  for (const key of sources) lengths.push(yield* lengthOf(key));
-  yield { holdBytes: lengths.reduce((a, b) => Math.max(a, b)) };
+  const measures = sources.map(({ buffer }) => ofKey(Code.length, buffer));
+  yield* askEach<number>(measures, 1, (length) => lengths.push(length));
+  const longest = lengths.reduce((a, b) => Math.max(a, b));
+  yield { holdBytes: longest };
   const combination = new BitCombination(flags, lengths);
-  for (const [i, { buffer: key }] of sources.entries()) {
-    for (let place = 0; place < lengths[i]!; place += scannedBytesMax) {
-      const read = operation(Code.getRange, [key], { first: place, last: place + scannedBytesMax - 1 });
-      combination.add((yield* ask<Span>(read)).buffer, place);
-    }
+  for (let first = 0; first < longest; first += scannedBytesMax) {
+    const range = { first, last: first + scannedBytesMax - 1 };
+    const reads = sources
+      .filter((_, i) => lengths[i]! > first)
+      .map((key) => operation(Code.getRange, [key], range));
+    const partBytes = Math.min(longest - first, scannedBytesMax);
+    yield* askEach<Span>(reads, partBytes, ({ buffer }) => combination.add(buffer, first));
   }
   const { result } = combination;
   yield* ask(result.length === 0 ? ofKey(Code.delete, to!.buffer) : setOf(to!.buffer, result));

@@ -65,7 +65,7 @@ export class Pager {
 }
 
 /** Returning false ends the iteration. */
-type Visit = (page: Span) => Steps<unknown>;
+export type Visit = (page: Span) => Steps<unknown>;
 
 /** Visits lists and sorted sets in order. Requires the source's lock. */
 export function* eachPage(source: Collection, count: number, visit: Visit): Steps {
