@@ -28,7 +28,7 @@ export function mergeNext(
     if (merged.length + parser.argc > argumentsMax || commands.find(parser.arg(0)) !== spec) break;
     const args = parser.args();
     if (!hasShortNames(args) || admissionError(session, spec, args) !== undefined) break;
-    merged.push(...args.slice(1));
+    for (const name of args.slice(1)) merged.push(name);
     intake.consume();
     intake.requestBytes += sizeOfArgs(args);
     statistics.commands++;

@@ -243,7 +243,7 @@ function* scanFrom(
     let entriesMax = 1;
     for (const [i, [[next, keys], entries]] of pages.entries()) {
       const shown = matchesNothing ? [] : visible(call, keys, pattern);
-      found.push(...shown);
+      for (const key of shown) found.push(key);
       foundBytes += resultSizeBytes(shown);
       // Keys that don't match the pattern count as examined. An empty partition also has a small cost.
       left -= next < cursorEnd ? asked : Math.min(entries, asked) + 0.1;
