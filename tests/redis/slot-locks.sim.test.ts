@@ -1,6 +1,8 @@
 /** Tests in virtual time which operations wait for slot locks and reservations, and for how long. */
 import { beforeEach, expect, test } from "vitest";
 import { Code, ofKey, operation, setOf } from "../../src/engine/keyspace/operation.ts";
+import { lockOf, sharedFlag, underLock } from "../../src/node/protocol/lock-wire.ts";
+import { slotOf } from "../../src/ring/partition-map/slots.ts";
 import { RedisClient } from "../simulation/clients/redis-client.ts";
 import { Cluster, type ClusterNode, leaseMs, redisPort } from "../simulation/cluster.ts";
 import { Simulation } from "../simulation/fakes/sim-runtime.ts";
@@ -81,6 +83,23 @@ test("a locked key is not evicted, and others are, even if it fills the largest 
   const oldest = Array.from({ length: 100 }, (_, i) => `filler:${i}`);
   expect(await soon(send(n1, `EXISTS ${oldest.join(" ")}`))).toBe("0");
   expect(await read(held, k1)).toHaveLength(value.length);
+});
+
+test("a key under a shared lock is not evicted", async () => {
+  const value = "v".repeat(memoryBytes / 3);
+  await soon(send(n1, `SET ${k1} ${value}`));
+  const lock = { partition: n1.cache!.ring.partitionFor(k1), name: Buffer.from("reader/1"), token: 0 };
+  const slots = new Set([slotOf(Buffer.from(k1))]);
+  // The holder is no member, so it has to renew more often.
+  const renew = async (): Promise<void> => {
+    lock.token ||= (await n1.cache!.transactions.send(lockOf(lock, slots, sharedFlag, leaseMs))) as number;
+    expect(await n1.cache!.transactions.send(underLock(lock, []))).toBe(1);
+  };
+  for (let i = 0; i < 600; i++) {
+    await soon(renew());
+    expect(await soon(send(n1, `SET filler:${i} ${"x".repeat(8_000)}`))).toBe("OK");
+  }
+  expect(await soon(send(n1, `STRLEN ${k1}`))).toBe(`${value.length}`);
 });
 
 test.each<[string, (node: ClusterNode) => Promise<unknown>]>([

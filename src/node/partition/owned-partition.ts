@@ -521,7 +521,7 @@ export class OwnedPartition implements StreamOwner {
       limit,
       wallMs + this.data.clockOffsetMs,
       (key, hasExpired) => this.#removed(key, hasExpired ? "expiry" : "eviction"),
-      this.locks.isEmpty ? undefined : (key) => this.locks.isLocked(slotOf(key)),
+      this.locks.isEmpty ? undefined : (key) => this.locks.isTaken(slotOf(key)),
       this.remoteReads?.spares,
       ofLoaded,
     );
@@ -532,7 +532,7 @@ export class OwnedPartition implements StreamOwner {
     this.data.store.evictCounter(
       wallMs + this.data.clockOffsetMs,
       (key, hasExpired) => this.#removed(key, hasExpired ? "expiry" : "eviction"),
-      this.locks.isEmpty ? undefined : (key) => this.locks.isLocked(slotOf(key)),
+      this.locks.isEmpty ? undefined : (key) => this.locks.isTaken(slotOf(key)),
     );
   }
 
