@@ -1,6 +1,6 @@
 /** `cjson.decode`. Unlike `JSON.parse`, it works on bytes, keeps the order of keys and accepts C's number syntax. */
 import { Cost } from "./instance.ts";
-import type { JsonSettings } from "./json-settings.ts";
+import { type JsonSettings, powersOfTen } from "./json-settings.ts";
 import type { Lua } from "./lua.ts";
 import { StringBuilder } from "./string-builder.ts";
 
@@ -127,23 +127,24 @@ export class JsonDecoder {
   #decimal(): string | undefined {
     const isNegative = this.#byteAt(this.#offset) === Byte.minus;
     const start = this.#offset + Number(isNegative);
-    let at = start;
-    let digits = 0;
-    /** 0 before the decimal point. */
-    let divisor = 0;
-    for (let byte = this.#byteAt(at); ; byte = this.#byteAt(++at)) {
-      if (isDigit(byte)) {
-        digits = 10 * digits + (byte - Byte.zero);
-        divisor *= 10;
-      } else if (byte === Byte.dot && divisor === 0 && at > start) divisor = 1;
-      else break;
-    }
-    const hasLeadingZero = this.#byteAt(start) === Byte.zero && isDigit(this.#byteAt(start + 1));
-    const next = this.#byteAt(at);
+    const point = this.#digitsEnd(start);
+    const end = this.#byteAt(point) === Byte.dot ? this.#digitsEnd(point + 1) : point;
+    const hasLeadingZero = this.#byteAt(start) === Byte.zero && point > start + 1;
+    const next = this.#byteAt(end);
     const mayContinue = next > Byte.nine && punctuation[next] === undefined;
-    if (at === start || at - start > exactDigitsMax || hasLeadingZero || mayContinue) return undefined;
-    this.#offset = at;
-    return this.#pushed((isNegative ? -digits : digits) / (divisor || 1), "T_NUMBER");
+    if (point === start || end - start > exactDigitsMax || hasLeadingZero || mayContinue) return undefined;
+    let digits = 0;
+    for (let at = start; at < end; at++)
+      if (at !== point) digits = 10 * digits + (this.#bytes[at]! - Byte.zero);
+    const value = end === point ? digits : digits / powersOfTen[end - point - 1]!;
+    this.#offset = end;
+    return this.#pushed(isNegative ? -value : value, "T_NUMBER");
+  }
+
+  #digitsEnd(from: number): number {
+    let at = from;
+    while (isDigit(this.#byteAt(at))) at++;
+    return at;
   }
 
   #number(): string {

@@ -1,7 +1,7 @@
 /** `cjson.encode` */
 import { LuaType } from "./c-api.ts";
 import { Cost } from "./instance.ts";
-import type { JsonSettings } from "./json-settings.ts";
+import { type JsonSettings, powersOfTen } from "./json-settings.ts";
 import type { Lua } from "./lua.ts";
 import { StringBuilder } from "./string-builder.ts";
 
@@ -11,8 +11,6 @@ const escapes: readonly (string | undefined)[] = Array.from({ length: 256 }, (_,
   const escaped = { "/": "\\/", "\x7f": "\\u007f" }[character] ?? JSON.stringify(character).slice(1, -1);
   return escaped === character ? undefined : escaped;
 });
-
-const powersOfTen: readonly number[] = Array.from({ length: 15 }, (_, exponent) => 10 ** exponent);
 
 /** What C's `%g` gives, if it has no exponent and JavaScript rounds it the same way. */
 function plainDecimal(value: number, precision: number): string | undefined {

@@ -11,3 +11,8 @@ export class JsonSettings {
   decodesInvalid = true;
   marksArrays = false;
 }
+
+/** By exponent, up to the highest `precision`. */
+export const powersOfTen: readonly number[] = Array.from({ length: 15 }, (_, exponent) =>
+  Number(`1e${exponent}`),
+);
