@@ -26,6 +26,15 @@ function plainDecimal(value: number, precision: number): string | undefined {
   return rounded.endsWith("0") && rounded.includes(".") ? rounded.replace(/\.?0+$/, "") : rounded;
 }
 
+/** What C's `%g` gives, if it has an exponent and the value is no tie. */
+function scientific(value: number, precision: number): string | undefined {
+  const longer = value.toExponential(precision);
+  if (longer.includes("5e") && Number(longer) === value) return undefined;
+  const [, digits, sign, power] = /^(.+?)\.?0*e(.)(\d+)$/.exec(value.toExponential(precision - 1)) ?? [];
+  const hasExponent = Number(power) >= (sign === "-" ? 5 : precision);
+  return hasExponent ? `${digits}e${sign}${power!.padStart(2, "0")}` : undefined;
+}
+
 export class JsonEncoder {
   readonly #lua: Lua;
   readonly #settings: JsonSettings;
@@ -125,8 +134,8 @@ export class JsonEncoder {
     if (!Number.isFinite(value) && encodesInvalid !== true)
       return encodesInvalid || this.#fail(index, "must not be NaN or Inf");
     if (Number.isNaN(value)) return "nan";
-    const plain = plainDecimal(value, precision);
-    if (plain !== undefined) return plain;
+    const formatted = plainDecimal(value, precision) ?? scientific(value, precision);
+    if (formatted !== undefined) return formatted;
     // Calls ("%.14g"):format(value).
     lua.pushName(`%.${precision}g`);
     lua.api.lua_getmetatable(lua.state, -1);
