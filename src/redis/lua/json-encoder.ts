@@ -1,7 +1,7 @@
 /** `cjson.encode` */
 import { LuaType } from "./c-api.ts";
 import { Cost } from "./instance.ts";
-import type { JsonSettings } from "./json-settings.ts";
+import { type JsonSettings, powersOfTen } from "./json-settings.ts";
 import type { Lua } from "./lua.ts";
 import { StringBuilder } from "./string-builder.ts";
 
@@ -16,15 +16,23 @@ const escapes: readonly (string | undefined)[] = Array.from({ length: 256 }, (_,
 function plainDecimal(value: number, precision: number): string | undefined {
   const magnitude = Math.abs(value);
   if (Object.is(value, 0)) return "0";
-  if (!(magnitude >= 1e-4 && magnitude < 10 ** precision)) return undefined;
+  if (!(magnitude >= 1e-4 && magnitude < powersOfTen[precision]!)) return undefined;
+  const shortest = String(value);
+  if (Number.isInteger(value) || shortest.length <= precision) return shortest;
   // C and JavaScript round exact ties differently, and only numbers with few binary places can be ties.
-  if (Number.isInteger(value * 2 ** 20)) {
-    const exact = String(value);
-    return Number.isInteger(value) || exact.length <= precision ? exact : undefined;
-  }
+  if (Number.isInteger(value * 2 ** 20)) return undefined;
   const rounded = value.toPrecision(precision);
   if (rounded.includes("e")) return undefined;
-  return rounded.includes(".") ? rounded.replace(/\.?0+$/, "") : rounded;
+  return rounded.endsWith("0") && rounded.includes(".") ? rounded.replace(/\.?0+$/, "") : rounded;
+}
+
+/** What C's `%g` gives, if it has an exponent and the value is no tie. */
+function scientific(value: number, precision: number): string | undefined {
+  const longer = value.toExponential(precision);
+  if (longer.includes("5e") && Number(longer) === value) return undefined;
+  const [, digits, sign, power] = /^(.+?)\.?0*e(.)(\d+)$/.exec(value.toExponential(precision - 1)) ?? [];
+  const hasExponent = Number(power) >= (sign === "-" ? 5 : precision);
+  return hasExponent ? `${digits}e${sign}${power!.padStart(2, "0")}` : undefined;
 }
 
 export class JsonEncoder {
@@ -126,8 +134,8 @@ export class JsonEncoder {
     if (!Number.isFinite(value) && encodesInvalid !== true)
       return encodesInvalid || this.#fail(index, "must not be NaN or Inf");
     if (Number.isNaN(value)) return "nan";
-    const plain = plainDecimal(value, precision);
-    if (plain !== undefined) return plain;
+    const formatted = plainDecimal(value, precision) ?? scientific(value, precision);
+    if (formatted !== undefined) return formatted;
     // Calls ("%.14g"):format(value).
     lua.pushName(`%.${precision}g`);
     lua.api.lua_getmetatable(lua.state, -1);
