@@ -149,7 +149,8 @@ const command = defineConfig({
   output: {
     dir: "dist",
     format: "esm",
-    comments,
+    // Nothing bundles the command again.
+    comments: { ...comments, annotation: false },
     entryFileNames: "cli/[name].cjs",
     chunkFileNames: "cli/[name].cjs",
     codeSplitting: splitBy(commandChunkOf),

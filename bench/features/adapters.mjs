@@ -62,7 +62,7 @@ const unstorageCases = [
   linear("RingcacheDriver.setItemRaw and RingcacheDriver.getItemRaw of N bytes", 10_000, ({ storage, value }) => storage.setItemRaw("raw", Buffer.from(value)).then(() => storage.getItemRaw("raw")), { setUp: withValue }),
   flat("RingcacheDriver.removeItem of N bytes", 1_000, ({ storage, i }) => storage.removeItem(`${i}`), { setUp: withValue, before: ({ storage, i, value }) => storage.setItem(`${i}`, value) }),
   linear("RingcacheDriver.getItems of N keys", 100, ({ storage, names, n }) => storage.getItems(names(n)), { setUp: storageFill }),
-  linear("RingcacheDriver.setItem of N keys at once", 100, storageFill),
+  linear("RingcacheDriver.setItems of N keys", 100, storageFill),
   flat("RingcacheDriver.getKeys of 100 entries among N", 30_000, ({ storage }) => storage.getKeys(), { setUp: (c) => amongOthers(c).then(() => storageFill(c, 100)), isAlone: true }),
   flat("RingcacheDriver.clear of nothing among N entries", 1_000, ({ storage }) => storage.clear(), { setUp: amongOthers }),
 ].map(onBoth);

@@ -188,11 +188,9 @@ export class KeyvRingcache {
   }
 
   async hasMany(keys: string[]): Promise<boolean[]> {
-    const found: boolean[] = [];
-    await inChunks(keys, {}, async (part) =>
-      found.push(...(await Promise.all(part.map((key) => this.has(key))))),
-    );
-    return found;
+    const found: boolean[][] = [];
+    await inChunks(keys, {}, async (part) => found.push(await Promise.all(part.map((key) => this.has(key)))));
+    return found.flat();
   }
 
   /** Removes the entries of this namespace. */

@@ -136,7 +136,7 @@ export class KeyChunk<T> {
   }
 
   #requestOf(operations: readonly Operation[]): Request {
-    const request = this.#removal?.requestOf(...operations);
+    const request = this.#removal?.requestOf(operations[0]!, operations.slice(1));
     if (operations.length === 1) return request ?? operations[0]!;
     const parts = request?.code === atomicBatchCode ? request.parts : operations;
     return { ...atomicBatchOf(parts), kind: kindOf(operations[0]!) };

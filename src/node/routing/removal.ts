@@ -56,20 +56,21 @@ export class Removal {
   }
 
   /**
-   * The request that opens the window and executes `parts`: deletes in one partition, or an invalidation, which is for
-   * {@link everyPartition}.
+   * The request that opens the window and executes `part`: a delete in one partition, or an invalidation, which is for
+   * {@link everyPartition}. `others` are further deletes in that partition.
    */
-  requestOf(...parts: Operation[]): Request {
-    const { keys } = parts[0]!;
+  requestOf(part: Operation, others: readonly Operation[] = []): Request {
+    const { keys } = part;
     const key = keys[0];
     this.#renewForMs = this.#deadlineMs;
     this.#renewal ??= this.#scheduleRenewal();
     if (this.#id === sharedWindowId && key !== undefined) {
       const opening = operation(Code.delete, keys, { deadlineMs: this.#deadlineMs });
-      return parts.length === 1 ? opening : atomicBatchOf(parts.with(0, opening));
+      return others.length === 0 ? opening : atomicBatchOf([opening, ...others]);
     }
     if (key === undefined || this.#slots?.size === slotsMax) this.#slots = undefined;
     else this.#slots?.add(slotOf(key.buffer));
+    const parts = [part, ...others];
     const all = [this.#opening(parts.flatMap(selectorsIn)), ...parts];
     return atomicBatchOf(all, key === undefined ? everyPartition : undefined);
   }

@@ -53,7 +53,7 @@ export const leases = {
   hedgeOvertakesWrite: [
     {
       file: "node/routing/routed-operation.ts",
-      code: "hash === this.hash && isWrite",
+      code: "hash === place.hash && isWrite",
       becomes: "false",
     },
   ],
