@@ -74,8 +74,10 @@ async function measureGroup(area, cases, plan, onRow) {
     const row = { name: one.name, sizes, jobGrowth: one.grows ? sizes[1] / sizes[0] : 1 };
     const [ours, theirs] = deployments;
     try {
-      row.ours = [await measureSize(ours, one, sizes[0], plan), await measureSize(ours, one, sizes[1], plan)];
+      // The larger size comes first, because the few calls of the usual one wouldn't get their code optimized.
+      const larger = await measureSize(ours, one, sizes[1], plan);
       row.stallMs = await measureStall(ours, plan);
+      row.ours = [await measureSize(ours, one, sizes[0], plan), larger];
       // Redis needs less time, because it has no code to compile.
       const brief = { ...plan, seconds: plan.seconds / 3 };
       if (one.redis)

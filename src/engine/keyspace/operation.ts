@@ -291,6 +291,9 @@ export function ofKey(code: PlainCode, key: Uint8Array): Operation {
 /** The flag of `get` with which an entry that has a schema version is missing. 0.9.0 ignores it. */
 export const onlyUnversioned = 1;
 
+/** The flag of `get`, `find` and `nearFind` with which a miss isn't counted, because a load will count it. 0.9.0 ignores it. */
+export const beforeLoad = 8;
+
 /** The flag of `scan` that leaves out locks. 0.9.0 ignores it. */
 export const hidesLocks = 1;
 

@@ -95,6 +95,12 @@ export class FirstRead implements ReadRules<Negative> {
   }
 }
 
+/** The rules for a long list. Its reads are plain ones, which can share requests, so its misses take one more round trip. */
+export function longListRulesOf(scope: Scope<unknown>, options: LoadOptions): ReadRules<Negative> {
+  const { eager, tags } = new FirstRead(scope, options);
+  return { eager, tags, limits: options, ifNegative: negative, precedesLoad: true, admission: "repeated" };
+}
+
 /** Whether a first read would only delay the load's fallback. A key that isn't valid is left for the read to report. */
 export function isCircuitOpen({ host, prefix }: Scope<unknown>, key: string): boolean {
   const { breaker, handle } = host;

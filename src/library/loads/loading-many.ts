@@ -6,7 +6,7 @@ import { described, requireFunction, requireIterable } from "../../config/option
 import { Results, requireComplete } from "../encoding/results.ts";
 import { checkLoad, type LoadOptions, loadRulesOf } from "../options/load-options.ts";
 import { inChunks } from "../requests/chunks.ts";
-import { readMany } from "../requests/many.ts";
+import { readMany, shortListKeysMax } from "../requests/many.ts";
 import { type Negative, negative } from "../requests/reading.ts";
 import {
   enclosingFactories,
@@ -15,7 +15,7 @@ import {
 } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
 import type { FactoryContext } from "./factory-call.ts";
-import { FirstRead, isCircuitOpen } from "./first-read.ts";
+import { FirstRead, isCircuitOpen, longListRulesOf } from "./first-read.ts";
 import { KeyLoad } from "./key-load.ts";
 
 export interface ManyContext<V> {
@@ -149,11 +149,15 @@ export async function getOrSetMany<V>(
   const { runtime } = scope.host;
   scope.put(rules.entry, "getOrSetMany");
   const results = new Results<V>();
-  await inChunks(new Set(keys), { signal: options.signal }, async (part) => {
+  const all = new Set(keys);
+  const isLong = all.size > shortListKeysMax;
+  await inChunks(all, { signal: options.signal }, async (part) => {
     const askedAtMs = runtime.monotonicMs();
     const readKeys = rules.forceFresh ? [] : part.filter((key) => !isCircuitOpen(scope, key));
-    const reads = new Map(readKeys.map((key) => [key, new FirstRead(scope, options)]));
-    const found = await readMany<V, Negative>(scope, readKeys, undefined, reads);
+    const reads = new Map(isLong ? [] : readKeys.map((key) => [key, new FirstRead(scope, options)]));
+    const found = await (isLong
+      ? readMany<V, Negative>(scope, readKeys, { timeout: options.timeout }, longListRulesOf(scope, options))
+      : readMany<V, Negative>(scope, readKeys, undefined, reads));
     scope.counts.hits += found.size;
     const missing = part.filter((key) => !found.has(key));
     const batcher = new LoadBatcher(scope.traced(factory), runtime, missing);

@@ -40,12 +40,20 @@ interface Batch {
   sizeBytes: number;
 }
 
+interface ChunkTerms {
+  /** Given if the operations are deletes. */
+  readonly removal?: Removal;
+  /** Reads fail as soon as their circuit opens, whatever the scope's policy. */
+  readonly failsFast?: boolean;
+}
+
 export class KeyChunk<T> {
   /** The size of the results that have arrived. */
   resultBytes = 0;
   readonly #scope: Scope<unknown>;
   readonly #call: CallOptions | undefined;
   readonly #removal: Removal | undefined;
+  readonly #failsFast: boolean;
   readonly #partitionCount: number;
   readonly #names: string[] = [];
   readonly #values: (T | undefined)[] = [];
@@ -53,12 +61,16 @@ export class KeyChunk<T> {
   readonly #unsent = new Map<number, Batch>();
   readonly #pending: Promise<unknown>[] = [];
 
-  /** `removal` is given if the operations are deletes. */
-  constructor(scope: Scope<unknown>, call: CallOptions | undefined, removal?: Removal) {
+  constructor(
+    scope: Scope<unknown>,
+    call: CallOptions | undefined,
+    { removal, failsFast = false }: ChunkTerms = {},
+  ) {
     const { handle } = scope.host;
     this.#scope = scope;
     this.#call = call;
     this.#removal = removal;
+    this.#failsFast = failsFast;
     // Before the join, only the keys of one slot are known to share a partition.
     this.#partitionCount = handle.joining === undefined ? handle.facts.partitionCount : slotCount;
   }
@@ -126,7 +138,10 @@ export class KeyChunk<T> {
       });
     };
     try {
-      await this.#scope.execute(request, decodeAll, this.#call);
+      const answer = this.#scope.execute(request, decodeAll, this.#call);
+      await (this.#failsFast
+        ? this.#scope.host.breaker.guard(request.keys[0]!.buffer, answer, "none")
+        : answer);
     } catch (error) {
       const isTooLarge = error instanceof RingcacheError && error.code === "OPERATION_TOO_LARGE";
       if (isTooLarge && items.length > 1 && !mayChange(request))

@@ -2,6 +2,7 @@
 
 import { requireIterable } from "../../config/options.ts";
 import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
+import { beforeLoad } from "../../engine/keyspace/operation.ts";
 import type { Put } from "../../engine/operations/types/entries.ts";
 import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
@@ -16,7 +17,7 @@ import { type Scope, writeOperationOf } from "./scope.ts";
 const chunkKeysMax = 2_048;
 const chunkBytesMax = 8 * 1024 * 1024;
 /** A longer list may be a scan, whose values would cost more to keep in the near cache than to read. */
-const admittedKeysMax = 32;
+export const shortListKeysMax = 32;
 
 /** Shared by all copies of this package. */
 const entryOptions: unique symbol = Symbol.for("ringcache.entryOptions");
@@ -48,7 +49,12 @@ export async function getMany<V>(
   const all = [...keys];
   const { handle, runtime } = scope.host;
   const startedMs = runtime.monotonicMs();
-  const found = await readMany(scope, all, call);
+  const found = await readMany(
+    scope,
+    all,
+    call,
+    all.length > shortListKeysMax ? { admission: "repeated" } : {},
+  );
   const durationMs = runtime.monotonicMs() - startedMs;
   const isSlow = handle.joining === undefined && durationMs >= handle.facts.slowLogThresholdMs;
   if (isSlow && all.length > 0 && !found.errors.has(all[0]!))
@@ -58,23 +64,31 @@ export async function getMany<V>(
   return requireComplete(found, "getMany");
 }
 
-/** Like {@link getMany}, but doesn't count hits and misses, nor reject for failed keys. `rules` are by key. */
+/**
+ * Like {@link getMany}, but doesn't count hits and misses, nor reject for failed keys. `rules` are for all keys, or else by key,
+ * in which case each sends its own read.
+ */
 export async function readMany<V, N = never>(
   scope: Scope<V>,
   keys: readonly string[],
   call: CallOptions | undefined,
-  rules?: ReadonlyMap<string, ReadRules<N>>,
+  rules: ReadRules<N> | Map<string, ReadRules<N>>,
 ): Promise<Results<V | N>> {
   const found = new Results<V | N>();
   // `inChunks` watches the signal, so the reads needn't.
   const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
-  const admission = keys.length > admittedKeysMax ? "repeated" : undefined;
+  const [byKey, common] = rules instanceof Map ? [rules, {}] : [undefined, rules];
+  const { precedesLoad = false } = common as ReadRules<N>;
   // The values' size is unknown until a chunk has been read.
   let share = 1 / batchOperationsMax;
   await inChunks(keys, { signal: call?.signal, shareOf: () => share }, async (part) => {
-    const chunk = new KeyChunk<V | N>(scope, limit);
-    const queuing: ReadRules<N> = { admission, send: chunk.queue };
-    for (const key of part) chunk.add(key, () => read(scope, key, limit, rules?.get(key) ?? queuing));
+    const chunk = new KeyChunk<V | N>(scope, limit, { failsFast: precedesLoad });
+    const queuing: ReadRules<N> = {
+      ...common,
+      send: (read, decode) =>
+        chunk.queue(precedesLoad ? { ...read, flags: read.flags | beforeLoad } : read, decode),
+    };
+    for (const key of part) chunk.add(key, () => read(scope, key, limit, byKey?.get(key) ?? queuing));
     await chunk.end(found);
     share = Math.min(shareOf(chunk.resultBytes / part.length), 1 / batchOperationsMax);
   });
@@ -142,7 +156,7 @@ export async function deleteMany(
   };
   await scope.host.removing(call, (removal) =>
     inChunks(keys, chunking, (part) => {
-      const chunk = new KeyChunk<boolean>(scope, call, removal);
+      const chunk = new KeyChunk<boolean>(scope, call, { removal });
       for (const key of part) chunk.add(key, () => chunk.queue(scope.deletion(key), isOne));
       return chunk.end(results);
     }),

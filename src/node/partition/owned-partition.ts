@@ -10,7 +10,7 @@ import { invariant } from "../../base/invariant.ts";
 import { deletionOf, type Effect, EffectKind } from "../../engine/keyspace/effects.ts";
 import { dropFragments } from "../../engine/keyspace/fragments.ts";
 import { Keyspace, type KeyspaceHost, type ScriptRunner } from "../../engine/keyspace/keyspace.ts";
-import { Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
+import { beforeLoad, Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
 import { detached, type Result } from "../../engine/keyspace/result.ts";
 import { Savepoint } from "../../engine/keyspace/rollback.ts";
 import { UndoLog, type UndoMemory } from "../../engine/keyspace/undo-log.ts";
@@ -306,7 +306,7 @@ export class OwnedPartition implements StreamOwner {
     if (locking !== undefined && partsOf(request).length === 1)
       return this.#changeLock(locking, request, to, number, wallMs);
     if (this.#followers.length > 0 && this.isCongested) return this.#refuse(to, number, "OVERLOADED");
-    const isGet = request.code === Code.get && dedupRecord === undefined;
+    const isGet = request.code === Code.get && request.flags < beforeLoad && dedupRecord === undefined;
     const value = isGet ? this.readPlain(request.keys[0]!, wallMs) : undefined;
     if (value !== undefined) return answerNow(to, number, value);
     if (dedupRecord !== undefined) {

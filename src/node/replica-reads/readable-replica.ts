@@ -9,7 +9,13 @@
  */
 import { invariant } from "../../base/invariant.ts";
 import { Keyspace } from "../../engine/keyspace/keyspace.ts";
-import { atomicBatchCode, Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
+import {
+  atomicBatchCode,
+  beforeLoad,
+  Code,
+  type Operation,
+  type Request,
+} from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { execute, fits } from "../../engine/operations/execute.ts";
 import { readIn } from "../../engine/operations/types/loads.ts";
@@ -179,10 +185,10 @@ export class ReadableReplica implements ReplicaReads {
     space.end();
   }
 
-  #count({ code, keys }: Operation, isHit: boolean): void {
+  #count({ code, keys, flags }: Operation, isHit: boolean): void {
     const key = keys[0]!;
     if (isHit) this.#context.hints.add(this.#partition, key.hash);
-    this.#context.partitions.readAtReplica(key, isHit, code === Code.load);
+    this.#context.partitions.readAtReplica(key, isHit, code === Code.load || (flags & beforeLoad) !== 0);
   }
 
   /**

@@ -24,6 +24,7 @@ import { noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
 import {
   type AtomicBatch,
   atomicBatchOf,
+  beforeLoad,
   Code,
   layouts,
   type Operation,
@@ -402,11 +403,17 @@ export function isExistenceCheck(request: Request): boolean {
  * decodes the result.
  */
 export const find: Execute = (space, { keys, flags }) => {
-  const entry = space.find(keys[0]!);
+  const entry = lookUp(space, keys[0]!, flags);
   if (entry === undefined) return null;
   if ((flags & FindFlag.withoutValue) !== 0) return resultOf(space, entry, -1, noBytes);
   return resultOf(space, isLarge(entry.flags) ? asSingleEntry(space, keys[0]!, entry) : entry);
 };
+
+function lookUp(space: Keyspace, key: Key, flags: number): Entry | undefined {
+  const entry = space.find(key);
+  if ((flags & beforeLoad) !== 0 && entry?.isStale !== false) space.misses--;
+  return entry;
+}
 
 /** Packs a large collection into a single entry. Returns just the head if it is too large. */
 function asSingleEntry(space: Keyspace, key: Operation["keys"][0], head: Entry): Entry {
@@ -430,7 +437,7 @@ function asSingleEntry(space: Keyspace, key: Operation["keys"][0], head: Entry):
  * negative entries, unless a {@link FindFlag} asks for them. A stale entry may not be cached.
  */
 export const nearFind: Execute = (space, { keys, numbers, flags }) => {
-  const entry = space.find(keys[0]!);
+  const entry = lookUp(space, keys[0]!, flags);
   if (entry === undefined || (isNegative(entry) && (flags & FindFlag.withNegative) === 0)) return null;
   if (entry.isStale) return (flags & FindFlag.withStale) === 0 ? null : resultOf(space, entry);
   const value = (flags & FindFlag.withoutValue) === 0 ? entry.stored : noBytes;

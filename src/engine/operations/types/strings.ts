@@ -8,7 +8,13 @@ import { datedBytes } from "../../keyspace/entry.ts";
 import { expiryAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { expiresAtMsMax, noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
-import { type ArgumentsOf, type Code, type Operation, onlyUnversioned } from "../../keyspace/operation.ts";
+import {
+  type ArgumentsOf,
+  beforeLoad,
+  type Code,
+  type Operation,
+  onlyUnversioned,
+} from "../../keyspace/operation.ts";
 import { hasSchema } from "../../keyspace/reserved-tags.ts";
 import { ok, type Result, stringTooLong, wrongType } from "../../keyspace/result.ts";
 import { addDecimals, decimalBytesMax } from "./decimal.ts";
@@ -26,7 +32,8 @@ const notAFloat: Result = { failure: "ERR value is not a valid float" };
 export const get: Execute = (space, { keys, flags }) => {
   const value = space.read(keys[0]!);
   if (space.type !== Type.string) return wrongType;
-  return flags === onlyUnversioned && space.isVersioned ? null : value;
+  if (value === null && (flags & beforeLoad) !== 0) space.misses--;
+  return (flags & onlyUnversioned) !== 0 && space.isVersioned ? null : value;
 };
 
 /** Returns the value and its TTL in milliseconds (0 for none), or null. */
