@@ -122,6 +122,21 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     expect(long.filter((key) => caches[1].peek(key) !== undefined)).toEqual([]);
   });
 
+  test("a long getOrSetMany shares the requests of its hits, and counts each miss once", async () => {
+    const { caches, nodes, settle } = await quietCluster(3, { threads });
+    const [stored, missing] = [keysOf(1_000), keysOf(100, "missing:")];
+    await settle(caches[0].setMany(entriesOf(stored), { tags: ["rows"] }));
+    const load = vi.fn(({ keys }: { keys: readonly string[] }) => entriesOf([...keys]));
+    const seen = watchRequests();
+    for (const options of [{}, { tags: ["rows"] }])
+      expect([...(await settle(caches[1].getOrSetMany(stored, load, options))).values()]).toEqual(stored);
+    expect([seen.requests < 100, load.mock.calls.length]).toEqual([true, 0]);
+    const misses = () => nodes.reduce((sum, { cache }) => sum + cache!.snapshot().misses, 0);
+    const before = misses();
+    const found = await settle(caches[2]!.getOrSetMany([...missing, ...stored], load));
+    expect([found.size, load.mock.calls.length, misses() - before]).toEqual([1_100, 1, 100]);
+  });
+
   test("a failed key doesn't fail the others of its partition", async () => {
     const { caches, settle } = await quietCluster(3, { threads, partitions: 1 });
     await settle(caches[0].lock("a", { ttl: "1m" }));

@@ -1,7 +1,7 @@
 /** The application's operations that its node's thread has not answered yet. */
 import { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, type Timer, untilNext } from "../../../base/runtime.ts";
-import type { Request } from "../../../engine/keyspace/operation.ts";
+import { atomicBatchOf, type Request } from "../../../engine/keyspace/operation.ts";
 import type { Result } from "../../../engine/keyspace/result.ts";
 import { mayChange } from "../../../engine/operations/execute.ts";
 import type { Done } from "../../../node/protocol/answers.ts";
@@ -27,8 +27,11 @@ const confirmEveryBytes = 1024 * 1024;
 /** The interval of the check for overdue requests. The node enforces deadlines, so this only covers a hung thread. */
 const checkEveryMs = 1_000;
 
+const noRequest = atomicBatchOf([]);
+
 interface Pending extends SentRequest {
-  readonly done: Done;
+  request: Request;
+  done: Done;
   readonly sizeBytes: number;
   span: OpenSpan | undefined;
   isSent: boolean;
@@ -175,9 +178,13 @@ export class PendingRequests {
     if (pending === undefined) return;
     this.#pending.delete(id);
     this.#sizeBytes -= pending.sizeBytes + overheadBytes;
-    this.#tracker.countRequest(pending.request, -1);
+    const { request, done } = pending;
+    // A Map's outgrown tables keep their values until the next full garbage collection, and with them the caller's objects.
+    pending.request = noRequest;
+    pending.done = ignored;
+    this.#tracker.countRequest(request, -1);
     pending.span?.end(undefined, error?.code);
-    pending.done(error, result, "");
+    done(error, result, "");
   };
 
   #scheduleCheck(): Timer {
@@ -202,3 +209,5 @@ export class PendingRequests {
     }
   }
 }
+
+function ignored(): void {}
