@@ -142,7 +142,7 @@ serve({
     await current?.tearDown?.(context);
     await side.clear();
     current = area.cases.find((one) => one.name === name);
-    context = { ...shared, ...inputsOf(shared.seed), n, i: 0 };
+    context = { ...shared, ...inputsOf(shared.seed + n), n, i: 0 };
     Object.assign(context, await current.setUp?.(context));
     [next, end, prepareMs, callMs] = [0, 0, 0, 0];
   },
