@@ -209,7 +209,8 @@ test.each([
     );
     // Otherwise, the partition would skip the clear of an empty namespace.
     vi.spyOn(PartitionStore.prototype, "mayHavePrefix").mockReturnValue(true);
-    await settle(cache.getMany(keys));
+    // A long list enters the near cache at its second read.
+    for (const _ of range(2)) await settle(cache.getMany(keys));
     for (const i of range(5)) await settle(cache.namespace(`empty${i}`).clear());
     expect(keys.filter((key) => cache.peek(key) === undefined)).toEqual([]);
     await settle(cache.namespace("user:7").clear());
