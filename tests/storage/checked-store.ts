@@ -4,6 +4,7 @@
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import type { StoredEntry } from "../../src/storage/access.ts";
+import { isTimed } from "../../src/storage/extension.ts";
 import { sumOf as storedSumOf } from "../../src/storage/integer.ts";
 import { cursorEnd } from "../../src/storage/key-index.ts";
 import type { StoreMemory } from "../../src/storage/memory.ts";
@@ -66,7 +67,10 @@ export class CheckedStore {
       access.get(hash, new Key().of(span.bytes, span.from, span.to), nowMs, found) !== 0,
       wanted !== undefined,
     );
-    if (wanted !== undefined) ok(wanted.value.equals(found.view(0, found.length)));
+    if (wanted === undefined) return;
+    // A hash with field expiry is read in parts.
+    if (isTimed(wanted.flags)) strictEqual(found.length, 0);
+    else ok(wanted.value.equals(found.view(0, found.length)));
   }
 
   peek(key: Buffer, nowMs: number): void {
