@@ -85,7 +85,8 @@ describe.each(placements)("with the node $name", ({ threads }) => {
         if (random.chance(0.2)) await wait(random.pick([0.1, 1, 20, 100]));
       }
       const results = await settle(Promise.all(calls.map(([result]) => result)));
-      expect(results).toEqual(calls.map(([, expected]) => expected));
+      for (const [step, [, expected]] of calls.entries())
+        expect(results[step], `step ${step}`).toEqual(expected);
     },
   );
 
