@@ -31,7 +31,8 @@ export { printJson, printTable } from "./features/report.mjs";
 
 /** A case that takes longer per round gets no further rounds. */
 const roundMsMax = 1_500;
-const quietMsMax = 2_000;
+const quietMsMax = 4_000;
+const quietStepMsMax = 120;
 
 /** @type {(plan: Plan) => Promise<Row[]>} */
 export async function run(plan) {
@@ -127,8 +128,9 @@ async function measureStall({ caller, reader }, { seconds }) {
  * @type {(processes: Deployment["processes"], seconds: number) => Promise<void>}
  */
 async function untilQuiet(processes, seconds) {
-  const stepMs = 10;
+  // Sweeps come in bursts, and a shorter step could fall between two.
+  const stepMs = Math.min(quietStepMsMax, seconds * 1_500);
   const subject = { run: () => sleep(stepMs, { operations: 1 }), servers: [], processes };
-  const endMs = performance.now() + Math.min(quietMsMax, seconds * 20_000);
+  const endMs = performance.now() + Math.min(quietMsMax, seconds * 50_000);
   while ((await measureOnce(subject)).cpuMicros > stepMs * 200 && performance.now() < endMs);
 }
