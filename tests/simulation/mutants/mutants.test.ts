@@ -78,7 +78,7 @@ const bugs: Record<Bug, Found> = {
   verdictOnRenewed: { profile: "lateWatches", seeds: 10, first: 2 },
   refusalIsDeath: { profile: "everything", seeds: 20 },
   timeoutIsFailure: { profile: "everything", seeds: 20, first: 15 },
-  baseIsThere: { profile: "everything", seeds: 60, first: 47 },
+  baseIsThere: { profile: "blackouts", seeds: 40, first: 2 },
   anyBase: { profile: "everything", seeds: 10 },
   gatherForAnyMap: { profile: "mediumClusters", seeds: 100, first: 7 },
   resumeWithoutLease: { profile: "isolatedNodes", seeds: 10, first: 2 },
