@@ -6,7 +6,7 @@ import { keptAlive } from "../base/runtime.ts";
 import type { Duration } from "../config/durations.ts";
 import { requireFunction } from "../config/options.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
-import type { Result } from "../engine/keyspace/result.ts";
+import type { Result } from "../engine/results/result.ts";
 import type { CacheNode } from "../node/node.ts";
 import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
 import type { StatusReport } from "../reports/report.ts";

@@ -2,10 +2,10 @@
 import { RingcacheError } from "../base/errors.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
 import { atomicBatchOf, Code, type Operation, operation, setOf } from "../engine/keyspace/operation.ts";
-import { isFailure, isWrongType, type Result, wrongTypeError } from "../engine/keyspace/result.ts";
 import { hasMetadata, type Put, putOf, storedOf } from "../engine/operations/types/entries.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
 import { deltaOf, SetFlag } from "../engine/operations/types/strings.ts";
+import { isFailure, isWrongType, type Result, wrongTypeError } from "../engine/results/result.ts";
 import { opaqueFlags } from "../storage/extension.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
 import { find } from "./entries.ts";

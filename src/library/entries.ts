@@ -4,7 +4,6 @@ import { RingcacheError } from "../base/errors.ts";
 import { described } from "../config/options.ts";
 import { valueSizeBytesMax } from "../engine/keyspace/limits.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
-import { isFailure, type Result, wrongTypeError } from "../engine/keyspace/result.ts";
 import {
   copyOfFound,
   FindFlag,
@@ -13,6 +12,7 @@ import {
   type Put,
   storedOf,
 } from "../engine/operations/types/entries.ts";
+import { isFailure, type Result, wrongTypeError } from "../engine/results/result.ts";
 import { Flag } from "../storage/extension.ts";
 import type { Span } from "../storage/span.ts";
 import { jsonSerializer, structuredSerializer } from "./encoding/serializers.ts";

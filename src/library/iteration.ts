@@ -14,9 +14,9 @@ import {
   onlyUnversioned,
   operation,
 } from "../engine/keyspace/operation.ts";
-import type { Result } from "../engine/keyspace/result.ts";
 import { scanOf } from "../engine/operations/databases.ts";
 import { FindFlag } from "../engine/operations/types/entries.ts";
+import type { Result } from "../engine/results/result.ts";
 import { cursorEnd } from "../storage/key-index.ts";
 import { Span } from "../storage/span.ts";
 import { keySpan } from "./encoding/keys.ts";

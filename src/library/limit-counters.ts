@@ -1,8 +1,8 @@
 /** The internal counter operations that a cache provides to `ringcache/rate-limit`. */
 import { fromNow } from "../engine/keyspace/expiry.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
-import type { Result } from "../engine/keyspace/result.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
+import type { Result } from "../engine/results/result.ts";
 import type { LimitCounts } from "../telemetry/metrics/namespaces.ts";
 import { sumOf } from "./counters.ts";
 import { type Count, countCall, counterNamespaceOf, readCount } from "./rate-limiting.ts";

@@ -7,7 +7,6 @@ import { type Duration, requireDuration } from "../config/durations.ts";
 import { requireOptions } from "../config/options.ts";
 import { fromNow } from "../engine/keyspace/expiry.ts";
 import { atomicBatchOf, Code, operation } from "../engine/keyspace/operation.ts";
-import type { Result } from "../engine/keyspace/result.ts";
 import {
   FindFlag,
   foundOf,
@@ -20,6 +19,7 @@ import {
   wasRemoved,
 } from "../engine/operations/types/entries.ts";
 import { waitUntilRemoved } from "../engine/operations/types/loads.ts";
+import type { Result } from "../engine/results/result.ts";
 import { Flag } from "../storage/extension.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { versionText } from "./encoding/versions.ts";

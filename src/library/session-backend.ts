@@ -1,9 +1,9 @@
 /** The internal operations that a cache provides to the session store. */
 import { fromNow } from "../engine/keyspace/expiry.ts";
 import { atomicBatchOf, Code, operation } from "../engine/keyspace/operation.ts";
-import type { Result } from "../engine/keyspace/result.ts";
 import { guardOf } from "../engine/operations/types/entries.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
+import type { Result } from "../engine/results/result.ts";
 import type { EntryRecord } from "./encoding/entry-record.ts";
 import { versionOf } from "./encoding/versions.ts";
 import { type Read, readRecord } from "./requests/reading.ts";

@@ -6,7 +6,7 @@ import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, sleep } from "../base/runtime.ts";
 import { described } from "../config/options.ts";
 import type { Request } from "../engine/keyspace/operation.ts";
-import type { Result } from "../engine/keyspace/result.ts";
+import type { Result } from "../engine/results/result.ts";
 import { type HookSettings, wrapHooks } from "../ring/ownership/hook-types.ts";
 import type { Ring } from "../ring/ring.ts";
 import type { Log } from "../telemetry/log.ts";

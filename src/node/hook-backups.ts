@@ -3,7 +3,7 @@ import { RingcacheError } from "../base/errors.ts";
 import { described } from "../config/options.ts";
 import { thisRelease } from "../config/release.ts";
 import { BackupReader, BackupWriter } from "../disk/backup-file.ts";
-import { isFailure } from "../engine/keyspace/result.ts";
+import { isFailure } from "../engine/results/result.ts";
 import { imageWith } from "../storage/image.ts";
 import { Verdict } from "../storage/invalidations.ts";
 import { keyOf } from "../storage/span.ts";

@@ -60,7 +60,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/node":
     ". measurements persistence backup transactions routing replica-reads partition-host memory watches replication partition near leases protocol",
   "src/node/partition": ". followers",
-  "src/engine": "operations keyspace arguments",
+  "src/engine": "operations keyspace arguments|results",
   "src/engine/keyspace": ". field-index",
   "src/engine/operations": ". scripts|bitmaps|hyperloglog types",
   "src/cli": ". commands store node|migration client terminal args",

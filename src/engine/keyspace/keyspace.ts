@@ -20,6 +20,7 @@ import {
 import { encodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { allocate, copyBytes, Key, keyOf, Span, spanOf } from "../../storage/span.ts";
+import type { Result } from "../results/result.ts";
 import { AbsentKeys } from "./absent-keys.ts";
 import {
   alreadyChanged,
@@ -38,7 +39,6 @@ import { nameOf } from "./key-name.ts";
 import type { Operation } from "./operation.ts";
 import type { RemovalWindows } from "./removal-windows.ts";
 import { hasSchemaTagAt } from "./reserved-tags.ts";
-import type { Result } from "./result.ts";
 import { ScriptClock } from "./script-clock.ts";
 import { type Load, SingleFlight, type Waiter } from "./single-flight.ts";
 import { TimedEntry, TimedHash, withKeyExpiry } from "./timed-hash.ts";

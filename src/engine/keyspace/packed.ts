@@ -10,9 +10,9 @@
 import { int32At, putUint32, uint32At } from "../../base/big-endian.ts";
 import { Flag, Type, timeBytes } from "../../storage/extension.ts";
 import { copyBytes, Span, spanEquals } from "../../storage/span.ts";
+import type { Failure } from "../results/result.ts";
 import { flagsBytes } from "./entry.ts";
 import { valueSizeBytesMax } from "./limits.ts";
-import type { Failure } from "./result.ts";
 
 /**
  * Limits the members that one operation stores, or reads in order to store them elsewhere. The worst case

@@ -4,8 +4,9 @@
  * owner, so callers retry after an ownership change. A loaded value is stored only if no write or
  * invalidation has superseded it since the load began.
  */
+
+import type { Result } from "../results/result.ts";
 import type { RemovalWindow } from "./removal-windows.ts";
-import type { Result } from "./result.ts";
 
 /** Limits per partition. */
 export const loadsMax = 16_384;

@@ -2,7 +2,7 @@
  * Turns at a contended key, first come, first served. While a key has a turn, other updates wait or overtake it. Turns only
  * make updates fair: each write still checks the entry's version, so they exist only in the owner's memory.
  */
-import type { Result } from "./result.ts";
+import type { Result } from "../results/result.ts";
 import { type Waiter, waitersMax } from "./single-flight.ts";
 
 export interface TurnRequest {

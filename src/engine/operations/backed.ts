@@ -14,7 +14,7 @@ import { nameOf } from "../keyspace/key-name.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import { type AtomicBatch, atomicBatchOf, Code, type Operation, operation } from "../keyspace/operation.ts";
 import { unrestorableTagBytes } from "../keyspace/reserved-tags.ts";
-import type { Result } from "../keyspace/result.ts";
+import type { Result } from "../results/result.ts";
 import { inTurn } from "./turns.ts";
 import {
   copyOfFound,

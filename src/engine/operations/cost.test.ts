@@ -15,7 +15,7 @@ import { fragmentation } from "../keyspace/fragments.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
 import { valueSizeBytesMax } from "../keyspace/limits.ts";
 import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../keyspace/operation.ts";
-import { putResult, type Result, resultSizeBytes } from "../keyspace/result.ts";
+import { putResult, type Result, resultSizeBytes } from "../results/result.ts";
 import { encodeAccess } from "./bitmaps/bit-fields.ts";
 import { atomicBatchSizeBytesMax, costOf, execute, fits } from "./execute.ts";
 import { updatesOf } from "./hyperloglog/registers.ts";

@@ -12,7 +12,7 @@ import { PartitionStore } from "../../storage/partition-store.ts";
 import { spanOf } from "../../storage/span.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
 import { Code, type Operation, ofKey, operation, setOf } from "../keyspace/operation.ts";
-import type { Result } from "../keyspace/result.ts";
+import type { Result } from "../results/result.ts";
 import { clearAll, clearOf, sizeOf } from "./databases.ts";
 import { execute } from "./execute.ts";
 

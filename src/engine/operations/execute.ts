@@ -19,8 +19,8 @@ import {
   type Operation,
   type Request,
 } from "../keyspace/operation.ts";
-import { detached, type Failure, isOverLimit, type Result } from "../keyspace/result.ts";
 import { Savepoint } from "../keyspace/rollback.ts";
+import { detached, type Failure, isOverLimit, type Result } from "../results/result.ts";
 import { mayWriteBacked } from "./backed.ts";
 import { headerBytes, Lengths } from "./cost.ts";
 import { operationTable } from "./table.ts";

@@ -14,8 +14,8 @@ import type { Key, Span } from "../../storage/span.ts";
 import { At } from "../arguments/fields.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import { atomicBatchCode, Code, type Operation, operation, type Request } from "../keyspace/operation.ts";
-import type { Failure } from "../keyspace/result.ts";
 import { selectorOf } from "../keyspace/selectors.ts";
+import type { Failure } from "../results/result.ts";
 import type { Execute } from "./types/strings.ts";
 import { withoutWindow } from "./windows.ts";
 

@@ -12,7 +12,7 @@ import { DedupRecords } from "../../node/partition/deduplication.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { Span } from "../../storage/span.ts";
 import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../keyspace/operation.ts";
-import { decodeResult, type Result } from "../keyspace/result.ts";
+import { decodeResult, type Result } from "../results/result.ts";
 import { decodeOperations, operationsSizeBytes, putOperations } from "./codec.ts";
 import { mayAdd, mayChange } from "./execute.ts";
 import { operationTable } from "./table.ts";

@@ -6,7 +6,7 @@ import { keyOf } from "../../storage/span.ts";
 import { At } from "../arguments/fields.ts";
 import { nameOf } from "../keyspace/key-name.ts";
 import { Code, type Operation, operation } from "../keyspace/operation.ts";
-import type { Result } from "../keyspace/result.ts";
+import type { Result } from "../results/result.ts";
 import { put, resultOf, type Version } from "./types/entries.ts";
 import { Status } from "./types/load-completion.ts";
 import type { Execute } from "./types/strings.ts";

@@ -1,7 +1,7 @@
 /** Entity tags, `If-Match` and `If-None-Match` (RFC 9110, sections 8.8.3 and 13). */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { CacheService } from "../../node/cache-service.ts";
 
 type Tags = "*" | readonly string[];

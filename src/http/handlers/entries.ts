@@ -15,8 +15,8 @@ import {
   operation,
   setOf,
 } from "../../engine/keyspace/operation.ts";
-import { isFailure, type Result, wrongTypeError } from "../../engine/keyspace/result.ts";
 import { hasMetadata, type Put, putOf } from "../../engine/operations/types/entries.ts";
+import { isFailure, type Result, wrongTypeError } from "../../engine/results/result.ts";
 import type { CacheService } from "../../node/cache-service.ts";
 import { Type } from "../../storage/extension.ts";
 import type { Span } from "../../storage/span.ts";

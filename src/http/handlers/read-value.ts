@@ -5,7 +5,7 @@
 
 import { freeBuffer } from "../../base/free-buffer.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { unclaimedBytesMax } from "../../net/admission.ts";
 import type { CacheService } from "../../node/cache-service.ts";
 import type { Done } from "../../node/protocol/answers.ts";

@@ -9,9 +9,9 @@ import {
   ofKey,
   operation,
 } from "../../engine/keyspace/operation.ts";
-import { isFailure, type Result } from "../../engine/keyspace/result.ts";
 import { kindOf } from "../../engine/operations/execute.ts";
 import { storedOf } from "../../engine/operations/types/entries.ts";
+import { isFailure, type Result } from "../../engine/results/result.ts";
 import type { CacheService } from "../../node/cache-service.ts";
 import { etagOf, failedHeader, type Preconditions, preconditionFailed } from "../connection/preconditions.ts";
 

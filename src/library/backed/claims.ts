@@ -2,7 +2,6 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { settledWithin } from "../../base/runtime.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import {
   type ClaimCursor,
   type ClaimedEntry,
@@ -12,6 +11,7 @@ import {
   type UnsavedWrite,
 } from "../../engine/operations/backed.ts";
 import { copyOfFound, foundOf } from "../../engine/operations/types/entries.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { CallOptions } from "../options/calls.ts";
 import type { Scope } from "../requests/scope.ts";
 import { send } from "../requests/send.ts";

@@ -3,8 +3,8 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { raceTimeout } from "../../base/runtime.ts";
 import type { Operation } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { copyOfLoaded, isLoaded, type Loaded, readOrLoadOf } from "../../engine/operations/types/loads.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { timeoutMsOf } from "../options/calls.ts";
 import { tagsOverDefaults } from "../options/entry-options.ts";
 import { eagerOf, hardTimeoutMsOf, type LoadOptions } from "../options/load-options.ts";

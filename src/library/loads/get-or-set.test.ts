@@ -1,8 +1,8 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { Code } from "../../engine/keyspace/operation.ts";
-import { detached } from "../../engine/keyspace/result.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
+import { detached } from "../../engine/results/result.ts";
 import { type Cache, createCache, Embedded } from "../../index.ts";
 
 let member: Cache;

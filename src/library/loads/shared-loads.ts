@@ -8,7 +8,6 @@ import { microtask } from "../../base/runtime.ts";
 import { nameOf } from "../../engine/keyspace/key-name.ts";
 import { Code, type Operation, ofKey, type Request } from "../../engine/keyspace/operation.ts";
 import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { type Found, removalOf, storedOf, wasRemoved } from "../../engine/operations/types/entries.ts";
 import { type Basis, Status, type Token } from "../../engine/operations/types/load-completion.ts";
 import {
@@ -19,6 +18,7 @@ import {
   type LoadRequest,
   loadOf,
 } from "../../engine/operations/types/loads.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { type CallOptions, isOne } from "../options/calls.ts";
 import type { Host } from "../requests/host.ts";
 import { send } from "../requests/send.ts";

@@ -3,7 +3,7 @@
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import { type Duration, requireDuration } from "../../config/durations.ts";
 import { described, requireOptions } from "../../config/options.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { onAbort } from "./abort-listeners.ts";
 
 /** Limits how long the caller waits. An operation that was already sent may still be executed. */

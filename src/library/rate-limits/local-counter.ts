@@ -2,13 +2,13 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import {
   type Charge,
   countOf,
   type WindowCount,
   windowCountOf,
 } from "../../engine/operations/types/rate-limits.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { EarlyCalls } from "./early-calls.ts";
 import { type Instant, instantOf, LocalWindow, type Reading, type Rule } from "./local-window.ts";

@@ -11,8 +11,8 @@ import {
   type Operation,
   type Request,
 } from "../../engine/keyspace/operation.ts";
-import { isFailure, type Result, resultSizeBytes } from "../../engine/keyspace/result.ts";
 import { kindOf, mayChange } from "../../engine/operations/execute.ts";
+import { isFailure, type Result, resultSizeBytes } from "../../engine/results/result.ts";
 import { operationSizeBytes, recordBytesMax } from "../../node/protocol/frame-wire.ts";
 import type { Removal } from "../../node/routing/removal.ts";
 import { partitionOf, slotCount, slotOf } from "../../ring/partition-map/slots.ts";

@@ -5,7 +5,6 @@
 
 import { Code, getOf, type Operation, onlyUnversioned, operation } from "../../engine/keyspace/operation.ts";
 import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import {
   copyOfFound,
   FindFlag,
@@ -13,6 +12,7 @@ import {
   foundOf,
   isNegative,
 } from "../../engine/operations/types/entries.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { notLocal } from "../../node/routing/local-reads.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import type { Span } from "../../storage/span.ts";

@@ -9,7 +9,6 @@ import {
   type Request,
   setOf,
 } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { selectorsOf } from "../../engine/keyspace/selectors.ts";
 import {
   FindFlag,
@@ -20,6 +19,7 @@ import {
   putOf,
 } from "../../engine/operations/types/entries.ts";
 import { SetFlag } from "../../engine/operations/types/strings.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { notLocal } from "../../node/routing/local-reads.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";

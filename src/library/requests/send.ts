@@ -3,15 +3,15 @@ import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import { raceTimeout } from "../../base/runtime.ts";
 import { described } from "../../config/options.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
+import { changesValue, keyCountOf, mayChange } from "../../engine/operations/execute.ts";
+import { blockingMsOf } from "../../engine/operations/types/loads.ts";
 import {
   type Failure,
   isFailure,
   isWrongType,
   type Result,
   wrongTypeError,
-} from "../../engine/keyspace/result.ts";
-import { changesValue, keyCountOf, mayChange } from "../../engine/operations/execute.ts";
-import { blockingMsOf } from "../../engine/operations/types/loads.ts";
+} from "../../engine/results/result.ts";
 import type { Done } from "../../node/protocol/answers.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
 import type { Host } from "./host.ts";

@@ -4,7 +4,6 @@ import { backoff } from "../../base/backoff.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { sleep, type Timer } from "../../base/runtime.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { exclusiveLifeMs } from "../../engine/keyspace/turns.ts";
 import { endTurnOf, overtaking, takeTurnOf } from "../../engine/operations/turns.ts";
 import {
@@ -18,6 +17,7 @@ import {
 } from "../../engine/operations/types/entries.ts";
 import { Status } from "../../engine/operations/types/load-completion.ts";
 import { copyOfLoaded } from "../../engine/operations/types/loads.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { type Encoded, isPacked } from "../encoding/codec.ts";
 import { type CallOptions, isOne, timeoutMsOf } from "../options/calls.ts";
 import { preservedOptionsOf } from "../options/entry-options.ts";

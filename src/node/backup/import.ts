@@ -12,10 +12,10 @@ import {
   setOf,
 } from "../../engine/keyspace/operation.ts";
 import { PackedCursor, scoreBytes } from "../../engine/keyspace/packed.ts";
-import { isFailure, type Result } from "../../engine/keyspace/result.ts";
 import { optionsOfFlags, putOf } from "../../engine/operations/types/entries.ts";
 import { onlyIfNew } from "../../engine/operations/types/keys.ts";
 import { SetFlag } from "../../engine/operations/types/strings.ts";
+import { isFailure, type Result } from "../../engine/results/result.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { clientKey } from "../../storage/databases.ts";
 import { decodeExtension, Flag, isTimed, keyExpiryOf, Type, typeOf } from "../../storage/extension.ts";

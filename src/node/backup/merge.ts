@@ -1,8 +1,8 @@
 /** Applies one write of an attic restore. Keys that have changed since it was planned are left alone. */
 
 import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { logRestoreOf } from "../../engine/operations/types/restore-log.ts";
+import type { Result } from "../../engine/results/result.ts";
 import {
   checkedEntriesOf,
   commitOf,

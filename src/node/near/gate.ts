@@ -1,6 +1,6 @@
 /** Delays replies until no near cache holds an older value of the keys that they depend on. */
 import { RingcacheError } from "../../base/errors.ts";
-import { detached, type Result } from "../../engine/keyspace/result.ts";
+import { detached, type Result } from "../../engine/results/result.ts";
 import { type AwaitedReplica, beginWait, type Listener } from "../protocol/answers.ts";
 
 const abortedMessage = "this node lost the partition before all near caches had dropped the old value";

@@ -2,9 +2,9 @@
 
 import type { CompletedLoad, Keyspace } from "../../engine/keyspace/keyspace.ts";
 import { atomicBatchCode, type Request } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import type { Waiter } from "../../engine/keyspace/single-flight.ts";
 import { retryResult } from "../../engine/operations/types/load-completion.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { beginWait, type Listener } from "../protocol/answers.ts";
 
 export class LoadWaiters {

@@ -11,11 +11,11 @@ import { deletionOf, type Effect, EffectKind } from "../../engine/keyspace/effec
 import { dropFragments } from "../../engine/keyspace/fragments.ts";
 import { Keyspace, type KeyspaceHost, type ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import { beforeLoad, Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
-import { detached, type Result } from "../../engine/keyspace/result.ts";
 import { Savepoint } from "../../engine/keyspace/rollback.ts";
 import { UndoLog, type UndoMemory } from "../../engine/keyspace/undo-log.ts";
 import { execute, fits, mayAdd, mayChange, partsOf } from "../../engine/operations/execute.ts";
 import { mayMatch } from "../../engine/operations/invalidate.ts";
+import { detached, type Result } from "../../engine/results/result.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { Invalidation, Verdict } from "../../storage/invalidations.ts";
 import { type Key, keyOf, type Span } from "../../storage/span.ts";

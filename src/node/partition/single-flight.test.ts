@@ -15,7 +15,6 @@ import {
   type Request,
   setOf,
 } from "../../engine/keyspace/operation.ts";
-import { detached, type Result } from "../../engine/keyspace/result.ts";
 import { type Found, foundOf, putOf, storedOf } from "../../engine/operations/types/entries.ts";
 import { Status, type Token } from "../../engine/operations/types/load-completion.ts";
 import {
@@ -26,6 +25,7 @@ import {
   loadOf,
   waitUntilRemoved,
 } from "../../engine/operations/types/loads.ts";
+import { detached, type Result } from "../../engine/results/result.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 import { DedupRecords } from "./deduplication.ts";
 import { OwnedPartition } from "./owned-partition.ts";

@@ -2,7 +2,7 @@
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { Listener } from "../protocol/answers.ts";
 
 /** Takes the place of the key hash for an invalidation's marker, which has no key. */

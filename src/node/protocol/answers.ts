@@ -1,6 +1,6 @@
 /** How requests complete. */
 import type { RingcacheError } from "../../base/errors.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
+import type { Result } from "../../engine/results/result.ts";
 
 /** A replica that a result may be waiting for. */
 export interface AwaitedReplica {

@@ -31,8 +31,8 @@ import {
   type Operation,
   type Request,
 } from "../../engine/keyspace/operation.ts";
-import { putResult, type Result, ResultReader } from "../../engine/keyspace/result.ts";
 import { operationTable } from "../../engine/operations/table.ts";
+import { putResult, type Result, ResultReader } from "../../engine/results/result.ts";
 import { unknownRequest } from "../../peers/framing/frames.ts";
 import { copyBytes, Key, Span, spanOf } from "../../storage/span.ts";
 import { AnswerCode, type SentRequest } from "./wire.ts";

@@ -11,7 +11,7 @@ import {
   type Request,
   setOf,
 } from "../../engine/keyspace/operation.ts";
-import { ok, type Result } from "../../engine/keyspace/result.ts";
+import { ok, type Result } from "../../engine/results/result.ts";
 import { Span } from "../../storage/span.ts";
 import {
   AnswerCode,

@@ -11,6 +11,8 @@ import {
   operation,
   type Request,
 } from "../../engine/keyspace/operation.ts";
+import { decodeOperations, operationsSizeBytes, putOperations } from "../../engine/operations/codec.ts";
+import { partsOf } from "../../engine/operations/execute.ts";
 import {
   decodeResult,
   isFailure,
@@ -19,9 +21,7 @@ import {
   type Result,
   resultSizeBytes,
   wrongType,
-} from "../../engine/keyspace/result.ts";
-import { decodeOperations, operationsSizeBytes, putOperations } from "../../engine/operations/codec.ts";
-import { partsOf } from "../../engine/operations/execute.ts";
+} from "../../engine/results/result.ts";
 import { unknownRequest } from "../../peers/framing/frames.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 

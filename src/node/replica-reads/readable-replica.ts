@@ -16,9 +16,9 @@ import {
   type Operation,
   type Request,
 } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { execute, fits } from "../../engine/operations/execute.ts";
 import { readIn } from "../../engine/operations/types/loads.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import type { Key } from "../../storage/span.ts";
 import { CachedBuckets } from "../near/cached-buckets.ts";

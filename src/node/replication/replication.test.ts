@@ -16,8 +16,8 @@ import {
   type Request,
   setOf,
 } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { putOf } from "../../engine/operations/types/entries.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { CallHandler, PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";

@@ -4,8 +4,8 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { keyCountOf, kindOf } from "../../engine/operations/execute.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { Kind, type OperationCounters, Path, Via } from "../../telemetry/metrics/operations.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
 import type { DeadlineExtension } from "./deadline-extension.ts";

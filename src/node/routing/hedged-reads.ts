@@ -5,10 +5,10 @@
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { atomicBatchCode, Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
 import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { partsOf } from "../../engine/operations/execute.ts";
 import { foundOf } from "../../engine/operations/types/entries.ts";
 import { acceptsHit, hitOf, requiredTagsOf } from "../../engine/operations/types/loads.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import { recordSizeBytes } from "../protocol/frame-wire.ts";

@@ -16,8 +16,8 @@ import {
   operation,
   setOf,
 } from "../../engine/keyspace/operation.ts";
-import { ok } from "../../engine/keyspace/result.ts";
 import { operationTable } from "../../engine/operations/table.ts";
+import { ok } from "../../engine/results/result.ts";
 import { Offers } from "../../peers/framing/offers.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { storedKey } from "../../storage/databases.ts";

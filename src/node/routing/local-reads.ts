@@ -4,7 +4,7 @@
  */
 
 import { getOf, type Operation, onlyUnversioned } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { Key, Span, writeText } from "../../storage/span.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";

@@ -7,8 +7,8 @@
  */
 import { RingcacheError } from "../../base/errors.ts";
 import { type AtomicBatch, atomicBatchOf, everyPartition } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { inPartitionsOf } from "../../engine/operations/invalidate.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { Path } from "../../telemetry/metrics/operations.ts";
 import { recordBytesMax, recordSizeBytes } from "../protocol/frame-wire.ts";
 import { AnswerCode } from "../protocol/wire.ts";

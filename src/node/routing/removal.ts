@@ -14,8 +14,8 @@ import {
   type Request,
 } from "../../engine/keyspace/operation.ts";
 import { sharedWindowId } from "../../engine/keyspace/removal-windows.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { keySelectorOf, selectorOf } from "../../engine/keyspace/selectors.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Done } from "../protocol/answers.ts";
 import type { Router } from "./router.ts";

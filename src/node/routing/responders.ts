@@ -4,7 +4,7 @@ import { microtask } from "../../base/runtime.ts";
 import { transitBuffer } from "../../base/transit-buffer.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
-import { type Result, resultSizeBytes } from "../../engine/keyspace/result.ts";
+import { type Result, resultSizeBytes } from "../../engine/results/result.ts";
 import type { DirectRequest, IncomingRequest } from "../../peers/messages.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import {

@@ -5,9 +5,9 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import { Code, type Request } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { atomicBatchSizeBytesMax, mayChange } from "../../engine/operations/execute.ts";
 import { selectorsIn } from "../../engine/operations/invalidate.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { Path } from "../../telemetry/metrics/operations.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
 import { recordBytesMax, recordSizeBytes } from "../protocol/frame-wire.ts";

@@ -4,7 +4,7 @@ import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { a, b } from "../../../tests/support/ring/owner.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { unknownRequest } from "../../peers/framing/frames.ts";
 import type { CallHandler } from "../../peers/messages.ts";
 import { emptyMap, type PartitionMap } from "../../ring/partition-map/partition-map.ts";

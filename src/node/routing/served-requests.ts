@@ -11,10 +11,10 @@ import {
   everyPartition,
   type Request,
 } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { atomicBatchSizeBytesMax, costOf, kindOf, partsOf } from "../../engine/operations/execute.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import { isWindowUpdate } from "../../engine/operations/windows.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";

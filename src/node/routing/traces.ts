@@ -5,11 +5,11 @@
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { Code, everyPartition, type Request } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { kindOf, partsOf } from "../../engine/operations/execute.ts";
 import { operationTable } from "../../engine/operations/table.ts";
 import { isLoaded, loadedOf } from "../../engine/operations/types/loads.ts";
 import { withoutWindow } from "../../engine/operations/windows.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { apis, Kind, type Via } from "../../telemetry/metrics/operations.ts";
 import type { Attributes, OpenSpan, OperationSpans } from "../../telemetry/tracing.ts";
 import type { AwaitedReplica } from "../protocol/answers.ts";

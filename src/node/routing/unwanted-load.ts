@@ -1,8 +1,8 @@
 /** Takes the owner's answer to a load that a replica has answered first. A token would hold up other callers, and is returned. */
 import type { Request } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { Status } from "../../engine/operations/types/load-completion.ts";
 import { abandonOf, isLoaded, loadedOf } from "../../engine/operations/types/loads.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { Answer } from "./client-answer.ts";
 import type { RoutingContext } from "./routing-context.ts";
 

@@ -1,7 +1,7 @@
 /** The owner's side of reservations: see `docs/contributing/internals/transactions.md`. */
 import { putUint16 } from "../../base/big-endian.ts";
 import type { Timer } from "../../base/runtime.ts";
-import { putResult } from "../../engine/keyspace/result.ts";
+import { putResult } from "../../engine/results/result.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
 import { partitionOf } from "../../ring/partition-map/slots.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";

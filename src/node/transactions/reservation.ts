@@ -1,6 +1,6 @@
 /** Reserves slots at other nodes: see `docs/contributing/internals/transactions.md`. */
 import { uint16At } from "../../base/big-endian.ts";
-import { type Result, ResultReader } from "../../engine/keyspace/result.ts";
+import { type Result, ResultReader } from "../../engine/results/result.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import {

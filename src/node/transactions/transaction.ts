@@ -1,8 +1,8 @@
 /** One attempt of a transaction: executes requests under its locks, and decides what a lost lock means. */
 import { RingcacheError } from "../../base/errors.ts";
 import { atomicBatchCode, type Request } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
 import { kindOf, mayChange, partsOf } from "../../engine/operations/execute.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { Done } from "../protocol/answers.ts";
 import {
   allSlots,

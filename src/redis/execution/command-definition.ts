@@ -1,7 +1,7 @@
 /** One definition per command: metadata, planner or handler, and an optional fast decoder. Every other table is derived from it. */
 
 import type { Code, Operation } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { Key } from "../../storage/span.ts";
 import type { CommandMetadata } from "../registry/command-metadata.ts";
 import type { RawRequest } from "../resp/parser.ts";

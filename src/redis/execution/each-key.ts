@@ -4,8 +4,8 @@
  */
 import type { RingcacheError } from "../../base/errors.ts";
 import { Code, type CodeOf, type Operation, ofKey, operation } from "../../engine/keyspace/operation.ts";
-import { detached, type Result } from "../../engine/keyspace/result.ts";
 import { atomicBatchOperationsMax, atomicBatchSizeBytesMax } from "../../engine/operations/execute.ts";
+import { detached, type Result } from "../../engine/results/result.ts";
 import type { Listener } from "../../node/protocol/answers.ts";
 import { Removal, removedIn } from "../../node/routing/removal.ts";
 import { Span } from "../../storage/span.ts";

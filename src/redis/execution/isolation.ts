@@ -3,7 +3,7 @@
  * buffered, and its writes are rolled back before a restart or if it replies with a limit error.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
-import { limitPrefix } from "../../engine/keyspace/result.ts";
+import { limitPrefix } from "../../engine/results/result.ts";
 import { LockScope } from "../../node/transactions/lock-scope.ts";
 import type { Transaction } from "../../node/transactions/transaction.ts";
 import { keyPositions } from "../registry/key-positions.ts";

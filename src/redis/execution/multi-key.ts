@@ -18,8 +18,8 @@ import {
   type Operation,
   operation,
 } from "../../engine/keyspace/operation.ts";
-import { detached, type Result } from "../../engine/keyspace/result.ts";
 import { atomicBatchOperationsMax } from "../../engine/operations/execute.ts";
+import { detached, type Result } from "../../engine/results/result.ts";
 import { Removal, removedIn } from "../../node/routing/removal.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { type Key, Span } from "../../storage/span.ts";

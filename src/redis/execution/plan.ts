@@ -1,5 +1,5 @@
 /** A request translated into operations, with the function that turns their results into its reply. */
-import type { Result } from "../../engine/keyspace/result.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import type { Call } from "./call.ts";
 import type { OperationList } from "./operation-list.ts";

@@ -1,5 +1,5 @@
 /** Holds a transaction's reply until it commits: it may restart, and it must not wait for a slow client while it holds locks. */
-import { isLimitError } from "../../engine/keyspace/result.ts";
+import { isLimitError } from "../../engine/results/result.ts";
 import type { BufferPool } from "../resp/buffer-pool.ts";
 import { type Protocol, ReplyWriter } from "../resp/writer.ts";
 

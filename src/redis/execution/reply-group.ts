@@ -5,7 +5,7 @@
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
-import { detached, type Result } from "../../engine/keyspace/result.ts";
+import { detached, type Result } from "../../engine/results/result.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
 import type { Listener } from "../../node/protocol/answers.ts";
 import { copyBytes, Span } from "../../storage/span.ts";

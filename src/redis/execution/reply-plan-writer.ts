@@ -1,7 +1,7 @@
 /** Writes the replies of requests as the results of their operations arrive. */
 
 import type { RingcacheError } from "../../base/errors.ts";
-import type { Result } from "../../engine/keyspace/result.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { errorText } from "../resp/error-text.ts";
 import type { Call } from "./call.ts";
 import type { Plan } from "./plan.ts";

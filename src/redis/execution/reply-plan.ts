@@ -6,7 +6,7 @@
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { Operation } from "../../engine/keyspace/operation.ts";
-import { isFailure, isOverLimit, type Result } from "../../engine/keyspace/result.ts";
+import { isFailure, isOverLimit, type Result } from "../../engine/results/result.ts";
 import type { RingView } from "../cluster/ring-view.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import type { Call, Handler } from "./call.ts";

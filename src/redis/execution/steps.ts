@@ -1,8 +1,8 @@
 /** Long commands as generators. The scheduler resumes them, so other clients are served between any two steps. */
 import type { RingcacheError } from "../../base/errors.ts";
 import { atomicBatchOf, type Operation, type Request } from "../../engine/keyspace/operation.ts";
-import { detached, type Failure, isFailure, type Result } from "../../engine/keyspace/result.ts";
 import { type Events, labelOf } from "../../engine/operations/types/label.ts";
+import { detached, type Failure, isFailure, type Result } from "../../engine/results/result.ts";
 import type { Call, Handler } from "./call.ts";
 
 /**

@@ -1,7 +1,7 @@
 /** Writes the results of operations as replies. */
 
 import { messageOf, type RingcacheError } from "../../base/errors.ts";
-import { isWrongType, ok, type Result } from "../../engine/keyspace/result.ts";
+import { isWrongType, ok, type Result } from "../../engine/results/result.ts";
 import { Span } from "../../storage/span.ts";
 import { errorText } from "../resp/error-text.ts";
 import type { ReplyWriter } from "../resp/writer.ts";

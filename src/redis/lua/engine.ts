@@ -1,5 +1,5 @@
 /** Runs scripts within their limits. The interpreter is created on first use, and replaced after a trap. */
-import { scriptLimitPrefix } from "../../engine/keyspace/result.ts";
+import { scriptLimitPrefix } from "../../engine/results/result.ts";
 import type { Span } from "../../storage/span.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import { type InstanceOptions, stepsMax } from "./instance.ts";

@@ -7,6 +7,9 @@
 import { At } from "../../engine/arguments/fields.ts";
 import type { Keyspace, ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import { Code, type Operation, operation } from "../../engine/keyspace/operation.ts";
+import { mayOverflow, Savepoint } from "../../engine/keyspace/rollback.ts";
+import { headerBytes } from "../../engine/operations/cost.ts";
+import { execute, fits, mayChange } from "../../engine/operations/execute.ts";
 import {
   detached,
   type Failure,
@@ -16,10 +19,7 @@ import {
   isOverScriptLimit,
   limitPrefix,
   type Result,
-} from "../../engine/keyspace/result.ts";
-import { mayOverflow, Savepoint } from "../../engine/keyspace/rollback.ts";
-import { headerBytes } from "../../engine/operations/cost.ts";
-import { execute, fits, mayChange } from "../../engine/operations/execute.ts";
+} from "../../engine/results/result.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
 import { equalBytes, type Key, Span, spanOf } from "../../storage/span.ts";

@@ -3,8 +3,8 @@
  * command is executed for the keys that follow. The locks keep a result valid until the script itself writes the key.
  */
 import { Code, type Operation, operation } from "../../engine/keyspace/operation.ts";
-import { detached, isOverLimit, type Result, resultSizeBytes } from "../../engine/keyspace/result.ts";
 import { mayChange } from "../../engine/operations/execute.ts";
+import { detached, isOverLimit, type Result, resultSizeBytes } from "../../engine/results/result.ts";
 import type { Call } from "../execution/call.ts";
 import type { CommandDefinitions } from "../execution/command-definition.ts";
 import { executeAtomicBatch } from "../execution/multi-key.ts";

@@ -3,7 +3,7 @@
 import { invariant } from "../../base/invariant.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
 import { Code } from "../../engine/keyspace/operation.ts";
-import { isFailure, type Result } from "../../engine/keyspace/result.ts";
+import { isFailure, type Result } from "../../engine/results/result.ts";
 import { smallIntegerAt } from "../../storage/integer.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 import type { FastDecoder, OperationDecoder } from "../execution/command-definition.ts";

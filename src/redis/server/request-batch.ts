@@ -9,7 +9,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { batchOperationsMax, keySizeBytesMax, noBytes } from "../../engine/keyspace/limits.ts";
 import { Code } from "../../engine/keyspace/operation.ts";
-import { ok, type Result } from "../../engine/keyspace/result.ts";
+import { ok, type Result } from "../../engine/results/result.ts";
 import type { Listener } from "../../node/protocol/answers.ts";
 import type { Batch } from "../../node/routing/batch.ts";
 import type { Pipeline } from "../../node/transactions/pipeline.ts";

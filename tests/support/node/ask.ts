@@ -1,7 +1,7 @@
 /** Executes one request on a node and returns the result as plain values. */
 
 import type { Request } from "../../../src/engine/keyspace/operation.ts";
-import { isFailure, type Result } from "../../../src/engine/keyspace/result.ts";
+import { isFailure, type Result } from "../../../src/engine/results/result.ts";
 import type { CacheService } from "../../../src/node/cache-service.ts";
 import { Span } from "../../../src/storage/span.ts";
 import type { Via } from "../../../src/telemetry/metrics/operations.ts";

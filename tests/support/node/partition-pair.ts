@@ -7,17 +7,12 @@ import { decodeEffects, encodeEffects } from "../../../src/engine/keyspace/effec
 import { Keyspace } from "../../../src/engine/keyspace/keyspace.ts";
 import { atomicBatchOf, Code, type Operation } from "../../../src/engine/keyspace/operation.ts";
 import {
-  decodeResult,
-  putResult,
-  type Result,
-  resultSizeBytes,
-} from "../../../src/engine/keyspace/result.ts";
-import {
   decodeOperations,
   operationsSizeBytes,
   putOperations,
 } from "../../../src/engine/operations/codec.ts";
 import { execute } from "../../../src/engine/operations/execute.ts";
+import { decodeResult, putResult, type Result, resultSizeBytes } from "../../../src/engine/results/result.ts";
 import type { Partition } from "../../../src/node/partition/partition.ts";
 import { applyEffects, isApplicable } from "../../../src/node/replication/apply.ts";
 import { Span } from "../../../src/storage/span.ts";

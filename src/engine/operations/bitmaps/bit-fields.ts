@@ -3,7 +3,7 @@ import { type Key, type Span, spanOf } from "../../../storage/span.ts";
 import type { Patch } from "../../keyspace/effects.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { valueSizeBytesMax } from "../../keyspace/limits.ts";
-import { stringTooLong, wrongType } from "../../keyspace/result.ts";
+import { stringTooLong, wrongType } from "../../results/result.ts";
 import type { Execute } from "../types/strings.ts";
 
 /** The values of both enums are sent over the wire. */

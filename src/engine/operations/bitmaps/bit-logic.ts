@@ -1,6 +1,6 @@
 /** Bitwise AND, OR, XOR and NOT of strings. A shorter string counts as padded with zeros. */
 import { spanOf } from "../../../storage/span.ts";
-import { wrongType } from "../../keyspace/result.ts";
+import { wrongType } from "../../results/result.ts";
 import type { Execute } from "../types/strings.ts";
 import { scannedBytesMax, scanTooLong, wordsOf } from "./bit-ranges.ts";
 

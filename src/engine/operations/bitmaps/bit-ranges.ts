@@ -2,7 +2,7 @@
 import { At } from "../../arguments/fields.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Code, type Operation } from "../../keyspace/operation.ts";
-import { type Failure, limitPrefix, wrongType } from "../../keyspace/result.ts";
+import { type Failure, limitPrefix, wrongType } from "../../results/result.ts";
 import type { Execute } from "../types/strings.ts";
 
 /**

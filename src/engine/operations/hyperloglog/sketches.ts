@@ -2,7 +2,7 @@
 import { type Key, spanOf } from "../../../storage/span.ts";
 import { At } from "../../arguments/fields.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
-import { type Failure, ok, wrongType } from "../../keyspace/result.ts";
+import { type Failure, ok, wrongType } from "../../results/result.ts";
 import type { Execute } from "../types/strings.ts";
 import {
   cachedCardinality,

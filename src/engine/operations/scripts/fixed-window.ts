@@ -1,5 +1,5 @@
 /** Fixed-window rate limiting: the key counts hits, and its TTL is the rest of the window. */
-import type { Result } from "../../keyspace/result.ts";
+import type { Result } from "../../results/result.ts";
 import { type Handler, type NativeCall, parseNumber } from "./script.ts";
 import type { Integer } from "./script-key.ts";
 

@@ -1,5 +1,5 @@
 /** The scripts of locks and semaphores, with the package versions that send them. */
-import { ok } from "../../keyspace/result.ts";
+import { ok } from "../../results/result.ts";
 import * as reentrant from "./reentrant-lock.ts";
 import type { Catalogue } from "./script.ts";
 import { grantIf, hasCapacity, isHolder, releasePermits } from "./semaphore.ts";

@@ -3,7 +3,7 @@ import { Type } from "../../../storage/extension.ts";
 import { Span } from "../../../storage/span.ts";
 import { Code } from "../../keyspace/operation.ts";
 import { PackedCursor } from "../../keyspace/packed.ts";
-import { limitPrefix, type Result } from "../../keyspace/result.ts";
+import { limitPrefix, type Result } from "../../results/result.ts";
 import { listPush, listRange, listTrim } from "../types/lists.ts";
 import { type Handler, parseNumber } from "./script.ts";
 import { bytesOf, type ScriptKey, secondMs } from "./script-key.ts";

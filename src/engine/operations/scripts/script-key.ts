@@ -4,7 +4,7 @@ import { type Key, type Span, spanOf } from "../../../storage/span.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { expiresAtMsMax } from "../../keyspace/limits.ts";
 import { type ArgumentsOf, Code, type Operation, operation } from "../../keyspace/operation.ts";
-import { isFailure, type Result, wrongType } from "../../keyspace/result.ts";
+import { isFailure, type Result, wrongType } from "../../results/result.ts";
 import { hasMembers } from "../types/collections.ts";
 import { rename } from "../types/keys.ts";
 import { add, deltaOf, type Execute } from "../types/strings.ts";

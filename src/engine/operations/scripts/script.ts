@@ -1,7 +1,7 @@
 /** The definition of a native script, and the keys and arguments of one call. */
 import type { Key } from "../../../storage/span.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
-import type { Result } from "../../keyspace/result.ts";
+import type { Result } from "../../results/result.ts";
 import { type Access, missingArgument, notANumber, notAnInteger, ScriptError } from "./script-error.ts";
 import { ScriptKey } from "./script-key.ts";
 

@@ -2,7 +2,7 @@
  * Native equivalents of the Lua scripts of popular packages, recognised by SHA-1. They are faster than the Lua interpreter.
  */
 import { At } from "../../arguments/fields.ts";
-import { limitPrefix } from "../../keyspace/result.ts";
+import { limitPrefix } from "../../results/result.ts";
 import type { Execute } from "../types/strings.ts";
 import { collectionLimiters, stringLimiters } from "./limiter-catalogue.ts";
 import { collectionLocks, selectingLocks, stringLocks } from "./lock-catalogue.ts";

@@ -2,7 +2,7 @@
  * A sliding-window counter. Keys: the previous and the current window. Each counter lives for two windows, so the TTL of the
  * previous one is its overlap with the sliding window. `ttl` is the window length in seconds.
  */
-import type { Result } from "../../keyspace/result.ts";
+import type { Result } from "../../results/result.ts";
 import { type Handler, type NativeCall, parseNumber } from "./script.ts";
 import { type ScriptKey, secondMs } from "./script-key.ts";
 

@@ -1,5 +1,5 @@
 /** Locks whose value is the holder's token, and compare-and-set. Unless noted, the reply is the number of keys affected. */
-import type { Result } from "../../keyspace/result.ts";
+import type { Result } from "../../results/result.ts";
 import { type Handler, type NativeCall, parseNumber } from "./script.ts";
 import { ScriptError } from "./script-error.ts";
 import { type Integer, type ScriptKey, secondMs } from "./script-key.ts";

@@ -15,8 +15,8 @@ import {
   tooLarge,
   tooMany,
 } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
 import { liveFieldsOf, TimedEntry } from "../../keyspace/timed-hash.ts";
+import { type Failure, type Result, wrongType } from "../../results/result.ts";
 import { removeTimed } from "./field-expiry.ts";
 import { changeEach, Large, readEach, touchedMax, wholeOf } from "./large.ts";
 import type { Execute } from "./strings.ts";

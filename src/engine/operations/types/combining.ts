@@ -6,7 +6,7 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import type { Operation } from "../../keyspace/operation.ts";
 import { countOf, PackedCursor, tooMany } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
+import { type Failure, type Result, wrongType } from "../../results/result.ts";
 import { storeCollection } from "./collections.ts";
 import {
   type Aggregate,

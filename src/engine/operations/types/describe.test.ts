@@ -7,7 +7,7 @@ import { Compression } from "../../keyspace/entry.ts";
 import { Keyspace } from "../../keyspace/keyspace.ts";
 import { noBytes } from "../../keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../keyspace/operation.ts";
-import { detached, type Result } from "../../keyspace/result.ts";
+import { detached, type Result } from "../../results/result.ts";
 import { scanOf, scanOfStates } from "../databases.ts";
 import { execute } from "../execute.ts";
 import { State } from "./describe.ts";

@@ -6,7 +6,7 @@ import type { Entry } from "../../keyspace/entry.ts";
 import { ttlMsAt } from "../../keyspace/expiry.ts";
 import { headUnder } from "../../keyspace/fragments.ts";
 import { noBytes } from "../../keyspace/limits.ts";
-import type { Failure } from "../../keyspace/result.ts";
+import type { Failure } from "../../results/result.ts";
 import type { Execute } from "./strings.ts";
 
 /** Bits, so that a request can select several; the numbers are on the wire. Ordinary reads find only fresh entries. */

@@ -9,7 +9,7 @@ import { decodeEffects, encodeEffects } from "../../keyspace/effects.ts";
 import { Compression } from "../../keyspace/entry.ts";
 import { Keyspace } from "../../keyspace/keyspace.ts";
 import { Code, type Operation, ofKey } from "../../keyspace/operation.ts";
-import { detached, type Result } from "../../keyspace/result.ts";
+import { detached, type Result } from "../../results/result.ts";
 import { execute } from "../execute.ts";
 import { type Found, foundOf, type Put, putOf, storedOf } from "./entries.ts";
 import { replaces } from "./keys.ts";

@@ -34,8 +34,8 @@ import {
 } from "../../keyspace/operation.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { hasSchema, schemaTagIn } from "../../keyspace/reserved-tags.ts";
-import { ok, type Result } from "../../keyspace/result.ts";
 import { withKeyExpiry } from "../../keyspace/timed-hash.ts";
+import { ok, type Result } from "../../results/result.ts";
 import { storeCollection } from "./collections.ts";
 import { Large } from "./large.ts";
 import { Basis, completeLoad, type Token } from "./load-completion.ts";

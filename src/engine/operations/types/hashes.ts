@@ -6,7 +6,7 @@ import { At } from "../../arguments/fields.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import { answerBytesMax, Edit, PackedCursor, tooMany } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
+import { type Failure, type Result, wrongType } from "../../results/result.ts";
 import { change, collectionOf, collectionWith } from "./collections.ts";
 import { addDecimals, decimalBytesMax } from "./decimal.ts";
 import { type SetOptions, setTimed } from "./field-expiry.ts";

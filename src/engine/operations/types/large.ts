@@ -37,7 +37,7 @@ import {
   tooMany,
 } from "../../keyspace/packed.ts";
 import { Ranks } from "../../keyspace/ranks.ts";
-import { type Failure, isFailure, type Result } from "../../keyspace/result.ts";
+import { type Failure, isFailure, type Result } from "../../results/result.ts";
 import type { Execute } from "./strings.ts";
 
 /** Limits the total size of a collection's members. */

@@ -9,7 +9,7 @@ import { Keyspace } from "../../keyspace/keyspace.ts";
 import { Code } from "../../keyspace/operation.ts";
 import { PackedCursor } from "../../keyspace/packed.ts";
 import { Ranks } from "../../keyspace/ranks.ts";
-import { wrongType } from "../../keyspace/result.ts";
+import { wrongType } from "../../results/result.ts";
 import { ListFlag } from "./lists.ts";
 
 const { last, ifPresent, toLast } = ListFlag;

@@ -15,7 +15,7 @@ import {
   tooMany,
 } from "../../keyspace/packed.ts";
 import type { Range } from "../../keyspace/ranks.ts";
-import { type Failure, isFailure, ok, type Result, wrongType } from "../../keyspace/result.ts";
+import { type Failure, isFailure, ok, type Result, wrongType } from "../../results/result.ts";
 import { change, collectionOf } from "./collections.ts";
 import { Large, touchedMax } from "./large.ts";
 import { ranksIn } from "./sorted-ranges.ts";

@@ -6,9 +6,9 @@ import type { Key, Span } from "../../../storage/span.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { covers } from "../../keyspace/removal-windows.ts";
-import { detached, type Result } from "../../keyspace/result.ts";
 import { keySelectorOf, selectorsOf } from "../../keyspace/selectors.ts";
 import type { Load, Waiter } from "../../keyspace/single-flight.ts";
+import { detached, type Result } from "../../results/result.ts";
 
 /** The right to load a key's value for the whole cluster. Valid only in the ownership epoch that issued it. */
 export interface Token {

@@ -19,7 +19,7 @@ import {
   type Request,
 } from "../../keyspace/operation.ts";
 import { satisfies } from "../../keyspace/reserved-tags.ts";
-import type { Result } from "../../keyspace/result.ts";
+import type { Result } from "../../results/result.ts";
 import { copyOfFound, type Found, foundOf, resultOf } from "./entries.ts";
 import {
   Basis,

@@ -7,7 +7,7 @@ import type { Entry } from "../../keyspace/entry.ts";
 import { fromNow, ttlMsAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Code, type Operation, operation } from "../../keyspace/operation.ts";
-import type { Result } from "../../keyspace/result.ts";
+import type { Result } from "../../results/result.ts";
 import { put, putOf } from "./entries.ts";
 import { expire } from "./keys.ts";
 import { add, type Execute } from "./strings.ts";

@@ -7,7 +7,7 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import { Code, operation } from "../../keyspace/operation.ts";
 import { Edit, offsetsOf, PackedCursor, tooMany } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
+import { type Failure, type Result, wrongType } from "../../results/result.ts";
 import { change, collectionOf, removeMembers } from "./collections.ts";
 import { changeEach, Large, touchedMax } from "./large.ts";
 import { chosenOf, drawFrom } from "./random-members.ts";

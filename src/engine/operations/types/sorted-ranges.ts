@@ -18,7 +18,7 @@ import {
   scoreAt,
   tooMany,
 } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
+import { type Failure, type Result, wrongType } from "../../results/result.ts";
 import { change, collectionOf, removeMembers } from "./collections.ts";
 import { storeMembers } from "./combining.ts";
 import { changeEach, Large, touchedMax } from "./large.ts";

@@ -20,7 +20,7 @@ import {
   tooMany,
   writeScore,
 } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
+import { type Failure, type Result, wrongType } from "../../results/result.ts";
 import { change, collectionOf } from "./collections.ts";
 import { changeEach, Large, readEach, touchedMax } from "./large.ts";
 import type { Execute } from "./strings.ts";

@@ -14,7 +14,7 @@ import { headUnder, reservedKey } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Code, type Operation, operation } from "../../keyspace/operation.ts";
 import { PackedCursor, scoreBytes, storeRefusal } from "../../keyspace/packed.ts";
-import { type Failure, isFailure, ok } from "../../keyspace/result.ts";
+import { type Failure, isFailure, ok } from "../../results/result.ts";
 import { hashSet } from "./hashes.ts";
 import { Large } from "./large.ts";
 import { ListFlag, listPush } from "./lists.ts";

@@ -16,7 +16,7 @@ import {
   onlyUnversioned,
 } from "../../keyspace/operation.ts";
 import { hasSchema } from "../../keyspace/reserved-tags.ts";
-import { ok, type Result, stringTooLong, wrongType } from "../../keyspace/result.ts";
+import { ok, type Result, stringTooLong, wrongType } from "../../results/result.ts";
 import { addDecimals, decimalBytesMax } from "./decimal.ts";
 
 export type Execute = (space: Keyspace, operation: Operation) => Result;

@@ -2,8 +2,8 @@
 import { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, type Timer, untilNext } from "../../../base/runtime.ts";
 import { atomicBatchOf, type Request } from "../../../engine/keyspace/operation.ts";
-import type { Result } from "../../../engine/keyspace/result.ts";
 import { mayChange } from "../../../engine/operations/execute.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import type { Done } from "../../../node/protocol/answers.ts";
 import type { OpenSpan } from "../../../telemetry/tracing.ts";
 import type { SpanRecord } from "../shared/messages.ts";

@@ -6,10 +6,10 @@
 import { Queue } from "../../../base/queue.ts";
 import type { Runtime } from "../../../base/runtime.ts";
 import { atomicBatchCode, Code, type Request } from "../../../engine/keyspace/operation.ts";
-import { type Result, resultSizeBytes } from "../../../engine/keyspace/result.ts";
 import { changesValue } from "../../../engine/operations/execute.ts";
 import { Status } from "../../../engine/operations/types/load-completion.ts";
 import { isLoaded } from "../../../engine/operations/types/loads.ts";
+import { type Result, resultSizeBytes } from "../../../engine/results/result.ts";
 import { hashOf, libraryCaller } from "../../../node/routing/key-order.ts";
 import type { SentRequest } from "../shared/operations-wire.ts";
 

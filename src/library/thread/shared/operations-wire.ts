@@ -24,7 +24,7 @@ import {
   type Result,
   ResultReader,
   resultSizeBytes,
-} from "../../../engine/keyspace/result.ts";
+} from "../../../engine/results/result.ts";
 import { copyBytes, Key, Span, spanOf } from "../../../storage/span.ts";
 import type { Kind } from "../../../telemetry/metrics/operations.ts";
 import type { ThreadOutbox } from "./outbox.ts";

@@ -3,7 +3,7 @@ import { inRedisOrder } from "../../../engine/keyspace/integer-sets.ts";
 import { noBytes } from "../../../engine/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
 import { countOf, offsetsOf, PackedCursor } from "../../../engine/keyspace/packed.ts";
-import type { Result } from "../../../engine/keyspace/result.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerMin, integerOf } from "../../../storage/integer.ts";

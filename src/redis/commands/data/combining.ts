@@ -3,8 +3,8 @@
 import { inRedisOrder } from "../../../engine/keyspace/integer-sets.ts";
 import { Code, operation } from "../../../engine/keyspace/operation.ts";
 import { countOf, PackedCursor } from "../../../engine/keyspace/packed.ts";
-import type { Result } from "../../../engine/keyspace/result.ts";
 import { aggregateFlag, storeEventOf } from "../../../engine/operations/types/combining.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import { Type } from "../../../storage/extension.ts";
 import type { Span } from "../../../storage/span.ts";
 import type { Call, Handler } from "../../execution/call.ts";

@@ -1,8 +1,8 @@
 /** Decides how EVAL and its variants run a script: as native code, as one operation at the owner, or under slot locks. */
 
 import { Code, operation } from "../../../engine/keyspace/operation.ts";
-import { isOverLimit, isOverScriptLimit, type Result } from "../../../engine/keyspace/result.ts";
 import { isKnownScript, publishing, selecting } from "../../../engine/operations/scripts/scripts.ts";
+import { isOverLimit, isOverScriptLimit, type Result } from "../../../engine/results/result.ts";
 import { clientKey, storedKey } from "../../../storage/databases.ts";
 import { Span } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";

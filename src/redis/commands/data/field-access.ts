@@ -1,9 +1,9 @@
 /** HGETDEL, HGETEX and HSETEX, as in Redis 8. */
 
 import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
-import type { Result } from "../../../engine/keyspace/result.ts";
 import { FieldFlag, meetsCondition } from "../../../engine/operations/types/field-access.ts";
 import { persists } from "../../../engine/operations/types/field-expiry.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import { Type } from "../../../storage/extension.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";

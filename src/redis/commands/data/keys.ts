@@ -1,8 +1,8 @@
 /** Commands on keys of any type. */
 
 import { Code, type CodeOf, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
-import type { Result, Word } from "../../../engine/keyspace/result.ts";
 import { asTime, ExpireFlag } from "../../../engine/operations/types/keys.ts";
+import type { Result, Word } from "../../../engine/results/result.ts";
 import { clientKey, storedKey } from "../../../storage/databases.ts";
 import { typeNameOf } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";

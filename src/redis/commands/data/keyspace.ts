@@ -2,7 +2,6 @@
 
 import type { RingcacheError } from "../../../base/errors.ts";
 import { atomicBatchOf, type Operation } from "../../../engine/keyspace/operation.ts";
-import { detached, type Result, resultSizeBytes } from "../../../engine/keyspace/result.ts";
 import {
   clearAll,
   clearOf,
@@ -11,6 +10,7 @@ import {
   sizeOf,
   withoutUnrestorable,
 } from "../../../engine/operations/databases.ts";
+import { detached, type Result, resultSizeBytes } from "../../../engine/results/result.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { clientAddress } from "../../../net/addresses.ts";
 import { slotCount } from "../../../ring/partition-map/slots.ts";

@@ -2,8 +2,8 @@
 
 import { Code, type CodeOf, operation } from "../../../engine/keyspace/operation.ts";
 import { PackedCursor } from "../../../engine/keyspace/packed.ts";
-import type { Result } from "../../../engine/keyspace/result.ts";
 import { ListFlag } from "../../../engine/operations/types/lists.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerMin, integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";

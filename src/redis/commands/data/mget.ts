@@ -1,7 +1,7 @@
 /** MGET of keys that this node can read at once, with the values written straight from storage. */
 import { batchOperationsMax } from "../../../engine/keyspace/limits.ts";
 import { Code } from "../../../engine/keyspace/operation.ts";
-import type { Result } from "../../../engine/keyspace/result.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import type { Batch } from "../../../node/routing/batch.ts";
 import type { Handler } from "../../execution/call.ts";
 import { writeValue } from "../../execution/write-result.ts";

@@ -12,9 +12,9 @@ import {
   ofKey,
   operation,
 } from "../../../engine/keyspace/operation.ts";
-import type { Result } from "../../../engine/keyspace/result.ts";
 import { foundOf, putOf, storedOf } from "../../../engine/operations/types/entries.ts";
 import { type Events, labelOf } from "../../../engine/operations/types/label.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import { Flag, isLarge, typeOf } from "../../../storage/extension.ts";
 import type { Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";

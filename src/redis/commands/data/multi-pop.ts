@@ -3,8 +3,8 @@
  * that exists.
  */
 import { type CodeOf, type Operation, operation } from "../../../engine/keyspace/operation.ts";
-import { isOverLimit, type Result } from "../../../engine/keyspace/result.ts";
 import { touchedMax } from "../../../engine/operations/types/large.ts";
+import { isOverLimit, type Result } from "../../../engine/results/result.ts";
 import { clientKey } from "../../../storage/databases.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";

@@ -1,8 +1,8 @@
 /** Commands on sets. */
 
 import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
-import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
 import { Aggregate, Combination } from "../../../engine/operations/types/combine.ts";
+import { isFailure, type Result } from "../../../engine/results/result.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";

@@ -8,8 +8,8 @@ import {
   layouts,
   operation,
 } from "../../../engine/keyspace/operation.ts";
-import type { Result } from "../../../engine/keyspace/result.ts";
 import { RangeFlag } from "../../../engine/operations/types/sorted-ranges.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerOf, smallIntegerAt } from "../../../storage/integer.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";

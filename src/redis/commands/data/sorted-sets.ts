@@ -2,8 +2,8 @@
 
 import { Code, operation } from "../../../engine/keyspace/operation.ts";
 import { scoreAt, scoreBytes, writeScore } from "../../../engine/keyspace/packed.ts";
-import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
 import { AddFlag } from "../../../engine/operations/types/sorted-sets.ts";
+import { isFailure, type Result } from "../../../engine/results/result.ts";
 import { Type } from "../../../storage/extension.ts";
 import { allocate, Span, spanOf } from "../../../storage/span.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";

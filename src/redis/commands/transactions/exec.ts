@@ -4,7 +4,7 @@
  * order its messages.
  */
 import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
-import { detached, isLimitError, isOverLimit, type Result } from "../../../engine/keyspace/result.ts";
+import { detached, isLimitError, isOverLimit, type Result } from "../../../engine/results/result.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { type Isolation, isolate } from "../../execution/isolation.ts";
 import { eachResult, executeAtomicBatch, ofOnePartition } from "../../execution/multi-key.ts";

@@ -1,7 +1,7 @@
 /** MULTI, WATCH and the other commands that manage a connection's transaction. */
 
 import { Code, ofKey } from "../../../engine/keyspace/operation.ts";
-import type { Result } from "../../../engine/keyspace/result.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import type { Call } from "../../execution/call.ts";
 import { clusterRefusal } from "../../execution/cluster-refusal.ts";
 import { defineCommands } from "../../execution/command-definition.ts";

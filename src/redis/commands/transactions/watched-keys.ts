@@ -1,6 +1,6 @@
 import { nameOf } from "../../../engine/keyspace/key-name.ts";
 import { Code, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
-import type { Result } from "../../../engine/keyspace/result.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import type { Call } from "../../execution/call.ts";
 import { eachResult } from "../../execution/multi-key.ts";
 import type { OperationList } from "../../execution/operation-list.ts";

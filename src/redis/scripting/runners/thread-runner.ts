@@ -1,7 +1,7 @@
 /** Runs a script in a worker thread, where it may compute for as long as its timeout allows and block at any command. */
 import { messageOf } from "../../../base/errors.ts";
 import type { Timer } from "../../../base/runtime.ts";
-import { limitPrefix } from "../../../engine/keyspace/result.ts";
+import { limitPrefix } from "../../../engine/results/result.ts";
 import type { Runner, RunnerListener, RunnerOptions } from "./runner.ts";
 import type { Thread, ThreadListener } from "./thread.ts";
 import { decodeCommands, encodeStart, type ThreadMessage, transferable } from "./thread-messages.ts";

@@ -10,7 +10,6 @@ import {
   operation,
   setOf,
 } from "../../../../engine/keyspace/operation.ts";
-import type { Result } from "../../../../engine/keyspace/result.ts";
 import { BitCombination } from "../../../../engine/operations/bitmaps/bit-logic.ts";
 import {
   BitFlag,
@@ -19,6 +18,7 @@ import {
   notFound,
   scannedBytesMax,
 } from "../../../../engine/operations/bitmaps/bit-ranges.ts";
+import type { Result } from "../../../../engine/results/result.ts";
 import type { Span } from "../../../../storage/span.ts";
 import { ask, askEach, type Steps } from "../../../execution/steps.ts";
 import type { Chunking } from "./chunked.ts";

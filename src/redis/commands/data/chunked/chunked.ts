@@ -2,9 +2,9 @@
 
 import { Code, type Operation } from "../../../../engine/keyspace/operation.ts";
 import { storedBytesMax } from "../../../../engine/keyspace/packed.ts";
-import { type Result, resultSizeBytes } from "../../../../engine/keyspace/result.ts";
 import { mayChange } from "../../../../engine/operations/execute.ts";
 import { touchedMax } from "../../../../engine/operations/types/large.ts";
+import { type Result, resultSizeBytes } from "../../../../engine/results/result.ts";
 import type { Span } from "../../../../storage/span.ts";
 import type { Call, Handler } from "../../../execution/call.ts";
 import type { Isolation } from "../../../execution/isolation.ts";

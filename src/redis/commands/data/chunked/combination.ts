@@ -1,8 +1,8 @@
 /** Unions, intersections and differences at the client's node, for inputs that are large or in several partitions. */
 import { atomicBatchOf, Code, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
 import { PackedCursor, scoreAt } from "../../../../engine/keyspace/packed.ts";
-import type { Result } from "../../../../engine/keyspace/result.ts";
 import { Aggregate, aggregated, Combination, weighted } from "../../../../engine/operations/types/combine.ts";
+import type { Result } from "../../../../engine/results/result.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";

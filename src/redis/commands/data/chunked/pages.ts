@@ -2,8 +2,8 @@
 import { noBytes } from "../../../../engine/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
 import { PackedCursor } from "../../../../engine/keyspace/packed.ts";
-import { isOverLimit, type Result } from "../../../../engine/keyspace/result.ts";
 import { byRankOf } from "../../../../engine/operations/types/lists.ts";
+import { isOverLimit, type Result } from "../../../../engine/results/result.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span, spanOf } from "../../../../storage/span.ts";
 import { ask, checked, type Steps } from "../../../execution/steps.ts";

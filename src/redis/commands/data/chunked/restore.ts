@@ -2,13 +2,13 @@
 import { isRangeError } from "../../../../base/errors.ts";
 import { At } from "../../../../engine/arguments/fields.ts";
 import { PackedCursor } from "../../../../engine/keyspace/packed.ts";
-import { isOverLimit, ok } from "../../../../engine/keyspace/result.ts";
 import {
   contentOf,
   orderCheck,
   restoredMembersMax,
   wrongFormat,
 } from "../../../../engine/operations/types/dumps.ts";
+import { isOverLimit, ok } from "../../../../engine/results/result.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";
