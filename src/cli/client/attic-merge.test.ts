@@ -71,7 +71,7 @@ async function liveValues(...keys: string[]) {
 
 /** Models the write history of one partition. */
 class History {
-  readonly #space = new Keyspace(new PartitionStore({ seed: { low: 1, high: 2 } }));
+  readonly #keyspace = new Keyspace(new PartitionStore({ seed: { low: 1, high: 2 } }));
   replicationId: string;
   ancestors: WireAncestor[] = [];
   epoch = 1;
@@ -87,8 +87,8 @@ class History {
 
   write(...writes: Operation[]): this {
     for (const write of writes) {
-      this.#space.begin(1, ++this.lsn, false);
-      execute(this.#space, write);
+      this.#keyspace.begin(1, ++this.lsn, false);
+      execute(this.#keyspace, write);
     }
     return this;
   }
@@ -102,9 +102,9 @@ class History {
   }
 
   async values(keys: readonly string[]) {
-    this.#space.begin(Date.now(), this.lsn, false);
+    this.#keyspace.begin(Date.now(), this.lsn, false);
     const values = [];
-    for (const key of keys) values.push(await read((one) => execute(this.#space, one), key));
+    for (const key of keys) values.push(await read((one) => execute(this.#keyspace, one), key));
     return values;
   }
 
@@ -116,7 +116,7 @@ class History {
     await writer.begin({ platform: "test", partitions: 1, release: "0.4.0", atMs });
     const attic = { origin: { ...this.position, ancestors: this.ancestors }, node, partitions: 1, isPartial };
     const about = { lsn: this.lsn, entries: 0, clockOffsetMs: 0, attic };
-    await writer.add(0, atMs, Buffer.from(JSON.stringify(about)), imagesOf(this.#space.store));
+    await writer.add(0, atMs, Buffer.from(JSON.stringify(about)), imagesOf(this.#keyspace.store));
     await writer.end();
     await file.close();
     return join(folder, name);

@@ -57,9 +57,9 @@ const get = async (name: string): Promise<string | undefined> =>
 
 async function writeBackup(name: string, atMs: number, writes: readonly Operation[]): Promise<string> {
   const store = new PartitionStore({ seed: { low: 1, high: 2 } });
-  const space = new Keyspace(store);
-  space.begin(atMs, 1, false);
-  for (const write of writes) execute(space, write);
+  const keyspace = new Keyspace(store);
+  keyspace.begin(atMs, 1, false);
+  for (const write of writes) execute(keyspace, write);
   const file = await new NodeDisk(attic).open(name, "write");
   const writer = new BackupWriter(file);
   await writer.begin({ platform: "test", partitions: 1, release: "0.3.0", atMs });

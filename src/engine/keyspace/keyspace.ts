@@ -53,7 +53,7 @@ export interface CompletedLoad {
 
 /** Executes Lua operations. The Redis server provides it, because scripts call its commands. */
 export interface ScriptRunner {
-  run(space: Keyspace, operation: Operation): Result;
+  run(keyspace: Keyspace, operation: Operation): Result;
 }
 
 /** What operations need from the node that owns their partition. */

@@ -78,12 +78,12 @@ class Cut {
 }
 
 export class Ranks {
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   readonly #head: Head;
   readonly #type: number;
 
-  constructor(space: Keyspace, head: Head, type: number) {
-    this.#space = space;
+  constructor(keyspace: Keyspace, head: Head, type: number) {
+    this.#keyspace = keyspace;
     this.#head = head;
     this.#type = type;
   }
@@ -255,7 +255,7 @@ export class Ranks {
 
   /** Applies `edit` to the node, and returns its new length. */
   #patch(node: Fragment): number {
-    return this.#space.patch(node, edit.offset, edit.removed, new Span().of(edit.bytes, 0, edit.size));
+    return this.#keyspace.patch(node, edit.offset, edit.removed, new Span().of(edit.bytes, 0, edit.size));
   }
 
   /** Inserts list elements at `rank`. */
@@ -266,7 +266,7 @@ export class Ranks {
       const { path, leaf, before } = this.#leafAt(Math.max(at - 1, 0));
       const isLast = rank === this.#head.count;
       const place = isLast ? this.#read(leaf).length : this.#placeIn(leaf, at === 0 ? 0 : before + 1);
-      const length = this.#space.patch(leaf, place, 0, new Span().of(members.bytes, from, all.end));
+      const length = this.#keyspace.patch(leaf, place, 0, new Span().of(members.bytes, from, all.end));
       this.#count(path, count);
       if (length > 2 * fragmentBytesOf(this.#head)) this.#splitLeaf(path, leaf);
       at += count;
@@ -287,7 +287,7 @@ export class Ranks {
     const node = fragmentOf(this.#head, number);
     const count =
       height === 0 ? this.#cutLeaf(cut, node, first, end) : this.#cutBranch(cut, node, height, first);
-    if (edit.lengthAfter === 0) this.#space.remove(node);
+    if (edit.lengthAfter === 0) this.#keyspace.remove(node);
     else this.#patch(node);
     return count;
   }
@@ -411,7 +411,7 @@ export class Ranks {
       const at = child * childBytes + 4;
       const { bytes, from } = this.#span(branch);
       putUint32(encodedCount.bytes, 0, uint32At(bytes, from + at) + more);
-      this.#space.patch(branch, at, 4, encodedCount);
+      this.#keyspace.patch(branch, at, 4, encodedCount);
     }
   }
 
@@ -440,7 +440,7 @@ export class Ranks {
     const coming = flagged(type, stored.subarray(place), true);
     const score = type === branchType ? coming.subarray(flagsBytes + 8) : this.#firstScore(coming);
     const next = encodeChild(this.#add(coming), counts[1], score);
-    this.#space.patch(node, place, stored.length - place, nothing);
+    this.#keyspace.patch(node, place, stored.length - place, nothing);
     const step = path.at(-1);
     if (step === undefined) {
       const children = Buffer.concat([encodeChild(node.number, counts[0], next.subarray(8)), next]);
@@ -450,7 +450,7 @@ export class Ranks {
     }
     this.#count([step], -counts[1]);
     const { branch, child } = step;
-    const length = this.#space.patch(branch, (child + 1) * childBytes, 0, spanOf(next));
+    const length = this.#keyspace.patch(branch, (child + 1) * childBytes, 0, spanOf(next));
     if (length <= Math.max(2 * fragmentation.fragmentBytes, 3 * childBytes)) return;
     const all = this.#read(branch);
     const half = Math.floor(length / childBytes / 2) * childBytes;
@@ -465,7 +465,7 @@ export class Ranks {
     // Numbers can wrap around in a list that never empties, so skip those still in use.
     while (this.#read(node).length > 0) node = fragmentOf(head, numberAfter(node.number));
     head.next = numberAfter(node.number);
-    this.#space.setFlagged(node, value, 0);
+    this.#keyspace.setFlagged(node, value, 0);
     return node.number;
   }
 
@@ -476,7 +476,7 @@ export class Ranks {
 
   /** The node's bytes, valid until the next change. */
   #span(node: Fragment): Span {
-    return storedIn(this.#space.store, node);
+    return storedIn(this.#keyspace.store, node);
   }
 
   #read(node: Fragment): Buffer {

@@ -44,39 +44,39 @@ export function mayOverflow(log: UndoLog, operations: readonly Operation[]): boo
 
 /** A point within the current request. Rolling back to it leaves no trace, because nothing has been replicated yet. */
 export class Savepoint {
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   readonly #log: UndoLog;
   readonly #changes: number;
   readonly #effects: number;
 
   /** Must be ended with {@link release} or {@link rollBack}, innermost first. */
-  constructor(space: Keyspace) {
-    this.#space = space;
-    this.#log = new UndoLog(space.store, new UndoMemory(), space.undo);
+  constructor(keyspace: Keyspace) {
+    this.#keyspace = keyspace;
+    this.#log = new UndoLog(keyspace.store, new UndoMemory(), keyspace.undo);
     this.#log.reversals = [];
-    this.#changes = space.changes;
-    this.#effects = space.effects.length;
-    space.undo = this.#log;
+    this.#changes = keyspace.changes;
+    this.#effects = keyspace.effects.length;
+    keyspace.undo = this.#log;
   }
 
   /** Keeps the changes. */
   release(): void {
-    this.#space.undo = this.#log.outer;
+    this.#keyspace.undo = this.#log.outer;
   }
 
   /** False if the changes can't be undone; then they all stay. */
   rollBack(): boolean {
     this.release();
     if (!this.#log.isComplete) return false;
-    const space = this.#space;
-    space.fieldIndexes.clear();
-    for (const image of this.#log.images) restore(space, image, image.version);
+    const keyspace = this.#keyspace;
+    keyspace.fieldIndexes.clear();
+    for (const image of this.#log.images) restore(keyspace, image, image.version);
     for (const { key, place, added, bytes, expiresAtMs, version } of this.#log.reversals!.reverse()) {
-      space.store.patch(key.buffer, place, added, bytes, version);
-      space.store.touch(key.buffer, expiresAtMs, Number.NEGATIVE_INFINITY, version);
+      keyspace.store.patch(key.buffer, place, added, bytes, version);
+      keyspace.store.touch(key.buffer, expiresAtMs, Number.NEGATIVE_INFINITY, version);
     }
-    space.changes = this.#changes;
-    space.effects.length = this.#effects;
+    keyspace.changes = this.#changes;
+    keyspace.effects.length = this.#effects;
     return true;
   }
 }
@@ -87,19 +87,23 @@ export type Compensated = (typeof Compensated)[keyof typeof Compensated];
 const pagesLeft = new WeakMap<UndoLog, Iterator<readonly Image[], readonly Image[]>>();
 
 /** Undoes replicated changes with a new write. A log of more than `pageKeys` entries takes several calls. */
-export function compensate(space: Keyspace, log: UndoLog, pageKeys = Number.POSITIVE_INFINITY): Compensated {
+export function compensate(
+  keyspace: Keyspace,
+  log: UndoLog,
+  pageKeys = Number.POSITIVE_INFINITY,
+): Compensated {
   if (!log.isComplete) return Compensated.impossible;
-  space.fieldIndexes.clear();
-  const pages = pagesLeft.get(log) ?? pagesOf(space.store, log, pageKeys);
+  keyspace.fieldIndexes.clear();
+  const pages = pagesLeft.get(log) ?? pagesOf(keyspace.store, log, pageKeys);
   const { done, value: images } = pages.next();
   if (done) pagesLeft.delete(log);
   else pagesLeft.set(log, pages);
   for (const image of images) {
     const { key, expiresAtMs } = image;
     const flagged = image.isInvalidated ? undefined : image.flagged;
-    restore(space, { ...image, flagged }, space.version);
-    if (flagged === undefined) space.changed(EffectKind.delete, key, new Span(), 0);
-    else space.changed(EffectKind.setFlagged, key, spanOf(flagged), expiresAtMs);
+    restore(keyspace, { ...image, flagged }, keyspace.version);
+    if (flagged === undefined) keyspace.changed(EffectKind.delete, key, new Span(), 0);
+    else keyspace.changed(EffectKind.setFlagged, key, spanOf(flagged), expiresAtMs);
   }
   return done ? Compensated.whole : Compensated.partly;
 }

@@ -138,14 +138,14 @@ export interface TimedSpace {
 /** A view of the hash with field expiry at a key, valid until the next change. */
 export class TimedEntry {
   readonly sizeBytes: number;
-  readonly #space: TimedSpace;
+  readonly #keyspace: TimedSpace;
   readonly #key: Key;
   readonly #ref: number;
   #known: FieldIndex | undefined;
 
-  constructor(space: TimedSpace, key: Key) {
-    const { store } = space;
-    this.#space = space;
+  constructor(keyspace: TimedSpace, key: Key) {
+    const { store } = keyspace;
+    this.#keyspace = keyspace;
     this.#key = key;
     this.#ref = store.access.locate(store.hash(key), key);
     this.sizeBytes = store.access.valueBytes(this.#ref);
@@ -153,7 +153,7 @@ export class TimedEntry {
 
   /** The number of live fields. */
   get count(): number {
-    return this.index.totalsAt(this.#space.nowMs).count;
+    return this.index.totalsAt(this.#keyspace.nowMs).count;
   }
 
   get index(): FieldIndex {
@@ -189,15 +189,15 @@ export class TimedEntry {
   mayPatch(names: readonly Span[], values: readonly Span[] = []): boolean {
     const addedBytes = values.reduce((sum, { length }) => sum + fieldHeaderBytes + length, 0);
     // Below level 10, an owner's DUMP would include the removed fields, and RESTORE refuses a repeated name.
-    if (this.#space.host?.hasLevel10?.() === false) return false;
+    if (this.#keyspace.host?.hasLevel10?.() === false) return false;
     if (!this.#isFew(names.length) || this.sizeBytes + addedBytes > storedBytesMax) return false;
     this.#known = this.#indexWithRoom(names.length);
-    return 4 * this.#known.totalsAt(this.#space.nowMs).deadBytes <= this.sizeBytes;
+    return 4 * this.#known.totalsAt(this.#keyspace.nowMs).deadBytes <= this.sizeBytes;
   }
 
   /** Replaces the named fields with those of `hash`. Without names, only takes its key expiry. Requires {@link mayPatch}. */
   patch(names: readonly Span[], hash: TimedHash): void {
-    const [space, { index }, { value }] = [this.#space, this, hash];
+    const [keyspace, { index }, { value }] = [this.#keyspace, this, hash];
     const removed = this.#slotsOf(names);
     const patches: Patch[] = [];
     const appended: Buffer[] = [];
@@ -225,10 +225,14 @@ export class TimedEntry {
     if (names.length === 0) overwrite(0, value.buffer.subarray(0, timeBytes));
     // An exception must not leave an index that seems current.
     index.version = Number.NaN;
-    if (this.count === 0) space.delete(this.#key);
+    if (this.count === 0) keyspace.delete(this.#key);
     else {
-      space.patchEach(this.#key, patches, soonerOf(keyExpiryOf(value.buffer), index.lastMsAt(space.nowMs)));
-      index.version = space.version;
+      keyspace.patchEach(
+        this.#key,
+        patches,
+        soonerOf(keyExpiryOf(value.buffer), index.lastMsAt(keyspace.nowMs)),
+      );
+      index.version = keyspace.version;
     }
   }
 
@@ -246,7 +250,7 @@ export class TimedEntry {
   }
 
   #slotOf(name: Span): number {
-    return this.index.find(this.#space.store.access.hash(name.bytes, name.from, name.to) >>> 0, (slot) => {
+    return this.index.find(this.#keyspace.store.access.hash(name.bytes, name.from, name.to) >>> 0, (slot) => {
       const field = new TimedMembers(spanOf(this.#fieldAt(slot)));
       return field.next() && spanEquals(name, field.bytes, field.nameFrom, field.nameTo);
     });
@@ -254,7 +258,7 @@ export class TimedEntry {
 
   /** The kept index if it has room for `count` more fields, or else a new one. */
   #indexWithRoom(count: number): FieldIndex {
-    const { store, fieldIndexes } = this.#space;
+    const { store, fieldIndexes } = this.#keyspace;
     const [name, version] = [nameOf(this.#key), store.access.version(this.#ref)];
     const kept = fieldIndexes.get(name, version);
     if (kept !== undefined && kept.length + count <= kept.capacity) return kept;
@@ -270,7 +274,7 @@ export class TimedEntry {
   }
 
   #addTo(index: FieldIndex, all: TimedMembers): void {
-    const { access } = this.#space.store;
+    const { access } = this.#keyspace.store;
     while (all.next())
       index.add(access.hash(all.bytes, all.nameFrom, all.nameTo) >>> 0, all.end - all.from, all.expiresAtMs);
   }
@@ -281,7 +285,7 @@ export class TimedEntry {
   }
 
   #bytes(from: number, to: number): Buffer {
-    return this.#space.store.access.segments.partOf(this.#ref, from, to);
+    return this.#keyspace.store.access.segments.partOf(this.#ref, from, to);
   }
 }
 

@@ -51,7 +51,7 @@ export const PutNotice = {
 } as const;
 
 function storeUnsaved(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   before: Entry | undefined,
   value: Buffer,
@@ -59,23 +59,31 @@ function storeUnsaved(
   plainBytes = 0,
   afterUs = 0,
 ): Result[] {
-  const listing = listOf(space, key)?.listings.get(key.latin1);
+  const listing = listOf(keyspace, key)?.listings.get(key.latin1);
   const grows = listing === undefined || value.length > before!.storedBytes;
-  if (grows && space.host?.hasUnsavedRoom?.(space.partition, value.length) === false)
+  if (grows && keyspace.host?.hasUnsavedRoom?.(keyspace.partition, value.length) === false)
     return [0, 0, 0, 0, PutNotice.full];
   const extension = {
     ...noExtension,
-    storedAtMs: listing?.sinceMs ?? Math.floor(space.nowMs),
-    writtenSince: space.born,
-    writtenAt: space.version,
-    writtenUs: space.host?.nextWriteUs?.(afterUs) ?? 0,
+    storedAtMs: listing?.sinceMs ?? Math.floor(keyspace.nowMs),
+    writtenSince: keyspace.born,
+    writtenAt: keyspace.version,
+    writtenUs: keyspace.host?.nextWriteUs?.(afterUs) ?? 0,
     deletedUs: listing === undefined ? 0 : before!.extension[isNegative(before!) ? "writtenUs" : "deletedUs"],
     plainBytes,
     tags: [unrestorableTagBytes],
     isLoaded: true,
   };
-  space.setFlagged(key, flaggedBytes((flags & givenFlags) | Flag.exempt, extension, value), 0);
-  return [1, space.born, space.version, 0, noticeOf(space), 0, [extension.writtenUs, extension.deletedUs]];
+  keyspace.setFlagged(key, flaggedBytes((flags & givenFlags) | Flag.exempt, extension, value), 0);
+  return [
+    1,
+    keyspace.born,
+    keyspace.version,
+    0,
+    noticeOf(keyspace),
+    0,
+    [extension.writtenUs, extension.deletedUs],
+  ];
 }
 
 function noticeOf({ host }: Keyspace): number {
@@ -97,39 +105,47 @@ export function unsavedPutResultOf(result: Result): UnsavedPutResult {
   return { stored: stored === 1, since, lsn, isContended: isContended === 1, notice, sum, times };
 }
 
-const put: Execute = (space, { keys, values, numbers, flags }) => {
+const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
   const plainBytes = numbers[At.putUnsaved.plainBytes]!;
   const entryFlags = numbers[At.putUnsaved.entryFlags]!;
   const since = numbers[At.putUnsaved.since]!;
   const lsn = numbers[At.putUnsaved.lsn]!;
-  const before = space.peekAny(keys[0]!);
-  const isUnchanged = before?.isStale === false && before.writtenAt === lsn + space.carriedLsns(since);
+  const before = keyspace.peekAny(keys[0]!);
+  const isUnchanged = before?.isStale === false && before.writtenAt === lsn + keyspace.carriedLsns(since);
   if ((flags & PutFlag.ifVersion) !== 0 && !isUnchanged) return [0, 0, 0];
   if ((flags & PutFlag.ifAbsent) !== 0 && before !== undefined && !isNegative(before)) return [0, 0, 0];
   const { buffer: value } = values[At.putUnsaved.value]!;
-  return storeUnsaved(space, keys[0]!, before, value, entryFlags, plainBytes, numbers[At.putUnsaved.expiry]);
+  return storeUnsaved(
+    keyspace,
+    keys[0]!,
+    before,
+    value,
+    entryFlags,
+    plainBytes,
+    numbers[At.putUnsaved.expiry],
+  );
 };
 
 const conditionalPut = inTurn(put);
 
 /** Like `putInTurn`, for `Put.isUnsaved`. Without a version as its condition, it ignores turns. */
-export const putUnsaved: Execute = (space, request) =>
-  ((request.flags & PutFlag.ifVersion) === 0 ? put : conditionalPut)(space, request);
+export const putUnsaved: Execute = (keyspace, request) =>
+  ((request.flags & PutFlag.ifVersion) === 0 ? put : conditionalPut)(keyspace, request);
 
 /**
  * Adds `delta` to a loaded entry that has decimal digits or no value. The result is that of {@link putUnsaved}, with the sum as its
  * sixth number. In any other case, and while updates take turns, it stores nothing, and the caller uses an update.
  */
-export const addUnsaved: Execute = (space, { keys, numbers }) => {
+export const addUnsaved: Execute = (keyspace, { keys, numbers }) => {
   const key = keys[0]!;
-  const before = space.find(key);
-  const hasTurn = !space.turns.isEmpty && space.turns.holderOf(nameOf(key)) !== 0;
+  const before = keyspace.find(key);
+  const hasTurn = !keyspace.turns.isEmpty && keyspace.turns.holderOf(nameOf(key)) !== 0;
   if (before === undefined || before.isStale || before.isOpaque || hasTurn) return [0, 0, 0];
   const { stored } = before;
   const sum =
     (isNegative(before) ? 0 : smallIntegerAt(stored, 0, stored.length)) + numbers[At.addUnsaved.delta]!;
   if (!Number.isSafeInteger(sum)) return [0, 0, 0];
-  const result = storeUnsaved(space, key, before, Buffer.from(`${sum}`));
+  const result = storeUnsaved(keyspace, key, before, Buffer.from(`${sum}`));
   result[5] = sum;
   return result;
 };
@@ -178,14 +194,14 @@ export function claimOf(name: Buffer, cursor: ClaimCursor, count: number, terms:
 }
 
 /** It has no key, so its reply waits until all writes of the partition are committed. */
-export const claimUnsaved: Execute = (space, { numbers, values, flags }) => {
-  const { unsaved } = space.store;
+export const claimUnsaved: Execute = (keyspace, { numbers, values, flags }) => {
+  const { unsaved } = keyspace.store;
   const ownershipEpoch = numbers[At.claimUnsaved.ownershipEpoch]!;
   const after = numbers[At.claimUnsaved.after]!;
   const upTo = numbers[At.claimUnsaved.upTo]!;
   const count = numbers[At.claimUnsaved.count]!;
   const untilUs = numbers[At.claimUnsaved.untilUs];
-  const [from, to] = ownershipEpoch === space.ownershipEpoch ? [after, upTo] : [0, unsaved.lastOrder];
+  const [from, to] = ownershipEpoch === keyspace.ownershipEpoch ? [after, upTo] : [0, unsaved.lastOrder];
   const list = unsaved.lists.get(values[At.claimUnsaved.name]!.latin1);
   const entries: Result[] = [];
   let [sizeBytes, skipped, next] = [0, 0, 0];
@@ -194,19 +210,19 @@ export const claimUnsaved: Execute = (space, { numbers, values, flags }) => {
     if (listing.order > to) break;
     const hasFailed = list!.errors.has(name);
     if (untilUs !== undefined && (hasFailed || listing.firstUs > untilUs)) continue;
-    if (flags === 0 && isClaimed(listing, space.nowMs)) {
+    if (flags === 0 && isClaimed(listing, keyspace.nowMs)) {
       skipped += Number(!hasFailed);
       continue;
     }
-    listing.claimedAtMs = Math.floor(space.nowMs);
-    listing.claimedUntilMs = space.nowMs + claimMs;
+    listing.claimedAtMs = Math.floor(keyspace.nowMs);
+    listing.claimedUntilMs = keyspace.nowMs + claimMs;
     const key = keyOf(Buffer.from(name, "latin1"));
-    const entry = space.peekAny(key)!;
+    const entry = keyspace.peekAny(key)!;
     entries.push([
       spanOf(key.buffer),
       entry.extension.writtenSince,
       Number(hasFailed),
-      resultOf(space, entry),
+      resultOf(keyspace, entry),
       listing.firstUs,
     ]);
     sizeBytes += key.length + entry.storedBytes;
@@ -214,7 +230,7 @@ export const claimUnsaved: Execute = (space, { numbers, values, flags }) => {
     next = listing.order;
     break;
   }
-  return [space.ownershipEpoch, next, to, skipped, entries];
+  return [keyspace.ownershipEpoch, next, to, skipped, entries];
 };
 
 /** The second condition ends a claim if the clock has been set back. */
@@ -243,26 +259,26 @@ export function markSavedOf(key: Uint8Array, { since, lsn }: Version, expiry: nu
 }
 
 /** Returns 1 if the entry was unsaved and had that version. */
-export const markSaved: Execute = (space, { keys, numbers }) => {
+export const markSaved: Execute = (keyspace, { keys, numbers }) => {
   const key = keys[0]!;
   const since = numbers[At.markSaved.since]!;
   const lsn = numbers[At.markSaved.lsn]!;
   const expiry = numbers[At.markSaved.expiry]!;
-  const entry = space.peekAny(key);
+  const entry = keyspace.peekAny(key);
   if (!isUnsaved(entry)) return 0;
   const { extension, flags, stored, isStale } = entry;
   if (extension.writtenSince !== since || extension.writtenAt !== lsn) {
-    listOf(space, key)!.savedEarlier(key.latin1);
+    listOf(keyspace, key)!.savedEarlier(key.latin1);
     return 0;
   }
-  space.keepsValues = true;
+  keyspace.keepsValues = true;
   // The database may have a newer value than an entry from a disk.
-  if (isStale) space.delete(key);
+  if (isStale) keyspace.delete(key);
   else
-    space.setFlagged(
+    keyspace.setFlagged(
       key,
       flaggedBytes(flags & ~Flag.exempt, { ...extension, writtenUs: 0 }, stored),
-      expiryAt(expiry, space.nowMs),
+      expiryAt(expiry, keyspace.nowMs),
     );
   return 1;
 };
@@ -272,21 +288,21 @@ export function markFailedOf(key: Uint8Array, message: string): Operation {
 }
 
 /** Records why an entry could not be saved, for the status. */
-export const markFailed: Execute = (space, { keys, values }) => {
-  const [list, name] = [listOf(space, keys[0]!), keys[0]!.latin1];
+export const markFailed: Execute = (keyspace, { keys, values }) => {
+  const [list, name] = [listOf(keyspace, keys[0]!), keys[0]!.latin1];
   if (list?.listings.has(name) !== true) return 0;
   list.errors.delete(name);
   list.errors.set(name, {
     message: values[At.markFailed.message]!.buffer.toString(),
-    atMs: Math.floor(space.nowMs),
+    atMs: Math.floor(keyspace.nowMs),
   });
   return 1;
 };
 
 /** Removes the entry and voids its load, unless it is unsaved. Returns 0 in that case. */
-export const forgetSaved: Execute = (space, { keys }) => {
-  if (isUnsaved(space.peekAny(keys[0]!))) return 0;
-  space.delete(keys[0]!);
+export const forgetSaved: Execute = (keyspace, { keys }) => {
+  if (isUnsaved(keyspace.peekAny(keys[0]!))) return 0;
+  keyspace.delete(keys[0]!);
   return 1;
 };
 

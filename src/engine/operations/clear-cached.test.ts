@@ -18,11 +18,11 @@ function storeOf(patterns: string[]): PartitionStore {
 }
 
 function clear(store: PartitionStore, prefixes: string[]): void {
-  const space = new Keyspace(store);
+  const keyspace = new Keyspace(store);
   for (const [i, prefix] of prefixes.entries()) {
-    space.begin(1, 2 + i, false);
+    keyspace.begin(1, 2 + i, false);
     execute(
-      space,
+      keyspace,
       operation(Code.invalidate, [], { flags: Invalidation.clearCached, name: Buffer.from(prefix) }),
     );
   }

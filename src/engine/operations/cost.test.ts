@@ -201,10 +201,10 @@ function executeBatch(
   store: PartitionStore,
   lsn: number,
   parts: readonly Operation[],
-): { space: Keyspace; results: Result } {
-  const space = new Keyspace(store);
-  space.begin(nowMs, lsn, true);
-  return { space, results: execute(space, atomicBatchOf(parts)) };
+): { keyspace: Keyspace; results: Result } {
+  const keyspace = new Keyspace(store);
+  keyspace.begin(nowMs, lsn, true);
+  return { keyspace, results: execute(keyspace, atomicBatchOf(parts)) };
 }
 
 test.each([
@@ -226,10 +226,10 @@ test.each([
           const store = testStores().create();
           executeBatch(store, 1, before);
           const cost = costOf(batch, store, nowMs);
-          const { space, results } = executeBatch(store, 2, batch);
+          const { keyspace, results } = executeBatch(store, 2, batch);
           const answer = Buffer.alloc(resultSizeBytes(results));
           expect(putResult(answer, 0, results)).toBe(answer.length);
-          expect(encodeEffects(answer, space.effects).length).toBeLessThanOrEqual(cost);
+          expect(encodeEffects(answer, keyspace.effects).length).toBeLessThanOrEqual(cost);
           expect(orphansIn(store)).toBe(0);
         },
       ),

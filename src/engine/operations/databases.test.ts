@@ -20,10 +20,10 @@ const key = (database: number, name = "k"): Buffer => storedKey(database, Buffer
 
 function partition(): { store: PartitionStore; run(one: Operation): Result } {
   const store = new PartitionStore({ seed: { low: 1, high: 2 } });
-  const space = new Keyspace(store);
+  const keyspace = new Keyspace(store);
   const run = (one: Operation): Result => {
-    space.begin(1, space.version + 1, false);
-    return execute(space, one);
+    keyspace.begin(1, keyspace.version + 1, false);
+    return execute(keyspace, one);
   };
   return { store, run };
 }

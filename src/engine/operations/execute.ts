@@ -100,38 +100,40 @@ export function mayAdd(request: Request): boolean {
 }
 
 /** The result is valid until the next request. The result of an atomic batch is a list. */
-export function execute(space: Keyspace, request: Request): Result {
-  return request.code === atomicBatchCode ? executeAtomicBatch(space, request) : executeOne(space, request);
+export function execute(keyspace: Keyspace, request: Request): Result {
+  return request.code === atomicBatchCode
+    ? executeAtomicBatch(keyspace, request)
+    : executeOne(keyspace, request);
 }
 
-function executeOne(space: Keyspace, operation: Operation): Result {
+function executeOne(keyspace: Keyspace, operation: Operation): Result {
   const { keys } = operation;
   for (let i = 0; i < keys.length; i++) {
     if (isReserved(keys[i]!)) return reserved;
     if (isBackedKey(keys[i]!) && mayChange(operation) && !mayWriteBacked(operation)) return reserved;
   }
-  space.by = operation;
-  return operationTable[operation.code]!.execute(space, operation);
+  keyspace.by = operation;
+  return operationTable[operation.code]!.execute(keyspace, operation);
 }
 
 /**
  * Returns each operation's result. As in Redis, a failed operation changes nothing and later ones still
  * execute. A failed `guard` or an exhausted `limit` ends the batch.
  */
-function executeAtomicBatch(space: Keyspace, batch: AtomicBatch): Result[] {
+function executeAtomicBatch(keyspace: Keyspace, batch: AtomicBatch): Result[] {
   const results: Result[] = [];
   const isReadOnly = !mayChange(batch);
-  const savepoint = batch.parts[0]?.code === Code.atomic ? new Savepoint(space) : undefined;
+  const savepoint = batch.parts[0]?.code === Code.atomic ? new Savepoint(keyspace) : undefined;
   let leftBytes = Number.POSITIVE_INFINITY;
   for (const part of batch.parts) {
     if (part.code === Code.limit) leftBytes = part.numbers[At.limit.sizeBytes]!;
     else if (leftBytes !== Number.POSITIVE_INFINITY) {
-      leftBytes -= costOf([part], space.store, space.nowMs);
+      leftBytes -= costOf([part], keyspace.store, keyspace.nowMs);
       if (leftBytes < 0) break;
     }
     let result: Result;
     try {
-      result = executeOne(space, part);
+      result = executeOne(keyspace, part);
     } catch (error) {
       result = { failure: `ERR ${messageOf(error)}` };
     }

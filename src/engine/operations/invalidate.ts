@@ -64,66 +64,66 @@ export function mayMatch(store: PartitionStore, isWatched: boolean, { values, fl
 }
 
 /** Flags: an {@link Invalidation}. */
-export const invalidate: Execute = (space, request) => {
+export const invalidate: Execute = (keyspace, request) => {
   const { values, flags } = request;
-  if (!clearKinds.includes(flags)) return invalidateTags(space, request);
+  if (!clearKinds.includes(flags)) return invalidateTags(keyspace, request);
   const name = values[At.invalidate.name]!.buffer;
   if (name.length > tagBytesMax) return invalidName;
-  if (space.changes > 0) return followsWrite;
-  const { isWatched, loads, store } = space;
+  if (keyspace.changes > 0) return followsWrite;
+  const { isWatched, loads, store } = keyspace;
   if (loads.isEmpty && !mayMatch(store, isWatched, request)) return 0;
-  const rule = space.host?.hasLevel10?.() === false ? undefined : values[At.invalidate.rule]?.buffer[0];
-  if (flags === Invalidation.clearCached || rule !== undefined) return clearCached(space, name, rule);
+  const rule = keyspace.host?.hasLevel10?.() === false ? undefined : values[At.invalidate.rule]?.buffer[0];
+  if (flags === Invalidation.clearCached || rule !== undefined) return clearCached(keyspace, name, rule);
   const isNamespace = flags === Invalidation.clear && name.length > 0;
   // An overflow would clear every database.
   if (isNamespace && store.hasOtherDatabases && store.invalidations.overflows(flags, name.toString("latin1")))
-    space.invalidate(Invalidation.clearDatabase, Buffer.of(0));
-  else space.invalidate(flags as Invalidation, name);
+    keyspace.invalidate(Invalidation.clearDatabase, Buffer.of(0));
+  else keyspace.invalidate(flags as Invalidation, name);
   return 1;
 };
 
 /** Flags: `Invalidation.deleteTag` or `expireTag`. */
-export const invalidateTags: Execute = (space, { values, flags }) => {
+export const invalidateTags: Execute = (keyspace, { values, flags }) => {
   if (flags !== Invalidation.deleteTag && flags !== Invalidation.expireTag) return invalidName;
   if (!values.every(isTag)) return invalidName;
-  if (space.changes > 0) return followsWrite;
-  if (space.store.sizeWithFlags === 0 && space.loads.isEmpty) return 0;
+  if (keyspace.changes > 0) return followsWrite;
+  if (keyspace.store.sizeWithFlags === 0 && keyspace.loads.isEmpty) return 0;
   for (const { buffer: tag } of values) {
-    space.loads.invalidated(tag);
-    const keys = space.store.keysWithTag(tag);
+    keyspace.loads.invalidated(tag);
+    const keys = keyspace.store.keysWithTag(tag);
     if (keys?.length === 0) continue;
-    if (space.isWatched && keys?.every((key) => isUnaffected(space, key, flags)) === true) continue;
-    const isFull = space.changes >= changesMax || space.addedBytes >= changedBytesMax;
+    if (keyspace.isWatched && keys?.every((key) => isUnaffected(keyspace, key, flags)) === true) continue;
+    const isFull = keyspace.changes >= changesMax || keyspace.addedBytes >= changedBytesMax;
     // Watchers learn of the tag from its marker.
-    if (keys === undefined || isFull || space.isWatched) space.invalidate(flags, tag);
-    else for (const key of keys) invalidateKey(space, key, flags);
+    if (keys === undefined || isFull || keyspace.isWatched) keyspace.invalidate(flags, tag);
+    else for (const key of keys) invalidateKey(keyspace, key, flags);
   }
-  return space.changes > 0 ? 1 : 0;
+  return keyspace.changes > 0 ? 1 : 0;
 };
 
 function isTag({ length }: Span): boolean {
   return length > 0 && length <= tagBytesMax;
 }
 
-function isUnaffected(space: Keyspace, key: Key, kind: Invalidation): boolean {
-  const entry = space.peekAny(key);
+function isUnaffected(keyspace: Keyspace, key: Key, kind: Invalidation): boolean {
+  const entry = keyspace.peekAny(key);
   return entry === undefined || (kind === Invalidation.expireTag && entry.isStale);
 }
 
-function invalidateKey(space: Keyspace, key: Key, kind: Invalidation): void {
-  if (space.store.isUnsaved(key)) return;
+function invalidateKey(keyspace: Keyspace, key: Key, kind: Invalidation): void {
+  if (keyspace.store.isUnsaved(key)) return;
   // Outdating an entry that is already gone would revive it as a stale one.
-  const kept = kind === Invalidation.expireTag ? space.peekAny(key) : undefined;
-  if (kept === undefined) space.remove(key);
-  else if (!kept.isStale) space.outdate(key);
+  const kept = kind === Invalidation.expireTag ? keyspace.peekAny(key) : undefined;
+  if (kept === undefined) keyspace.remove(key);
+  else if (!kept.isStale) keyspace.outdate(key);
 }
 
 /** If too many prefixes are pending, this clears the cached values of all. */
-function clearCached(space: Keyspace, prefix: Buffer, rule?: number): 1 {
-  const { invalidations, exemptPatterns } = space.store;
+function clearCached(keyspace: Keyspace, prefix: Buffer, rule?: number): 1 {
+  const { invalidations, exemptPatterns } = keyspace.store;
   const name = cachedClearName(prefix, exemptPatterns, rule);
   const overflows = invalidations.overflows(Invalidation.clearCached, name.toString("latin1"));
-  space.invalidate(
+  keyspace.invalidate(
     Invalidation.clearCached,
     overflows ? cachedClearName(Buffer.alloc(0), exemptPatterns, rule) : name,
   );

@@ -21,7 +21,7 @@ test("an operation reassembles only the part of a large value that it returns", 
   const store = testStores().create({ low: 1, high: 2 });
   store.set(large, Buffer.alloc(valueBytes, "1"), 0);
   const parts = vi.spyOn(store.access.segments, "partOf");
-  const space = new Keyspace(store);
+  const keyspace = new Keyspace(store);
   const ofLarge: readonly (readonly [Code, OperationArguments])[] = [
     [Code.length, {}],
     [Code.exists, {}],
@@ -37,8 +37,8 @@ test("an operation reassembles only the part of a large value that it returns", 
     [Code.add, deltaByPosition(10n ** 17n)],
     [Code.addFloat, value("1.5")],
   ];
-  for (const [code, given] of ofLarge) execute(space, atomicBatchOf([byPosition(code, [large], given)]));
-  execute(space, byPosition(Code.scan, [], { numbers: [0, 100], values: [Buffer.from("*")] }));
+  for (const [code, given] of ofLarge) execute(keyspace, atomicBatchOf([byPosition(code, [large], given)]));
+  execute(keyspace, byPosition(Code.scan, [], { numbers: [0, 100], values: [Buffer.from("*")] }));
   const gathered = parts.mock.calls.reduce((sum, [, first, end]) => sum + end - first, 0);
   expect(gathered).toBeLessThanOrEqual(10);
   expect(store.valueLength(large, 0)).toBe(valueBytes);

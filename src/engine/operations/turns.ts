@@ -26,11 +26,11 @@ export function takeTurnOf(key: Uint8Array, { ticket, lifeMs, waitMs }: TurnTerm
   return operation(Code.takeTurn, [key], { ticket, lifeMs, waitMs });
 }
 
-export const takeTurn: Execute = (space, { keys, numbers }) => {
+export const takeTurn: Execute = (keyspace, { keys, numbers }) => {
   const earlier = numbers[At.takeTurn.ticket]!;
   const lifeMs = numbers[At.takeTurn.lifeMs]!;
   const waitMs = numbers[At.takeTurn.waitMs]!;
-  const { turns } = space;
+  const { turns } = keyspace;
   if (turns.isFull) return [Status.full, 0, 0, null];
   const key = keyOf(Buffer.from(keys[0]!.buffer));
   const ticket = turns.ticket(earlier);
@@ -39,12 +39,12 @@ export const takeTurn: Execute = (space, { keys, numbers }) => {
     ticket,
     lifeMs,
     resultOf(isGranted: boolean): Result {
-      const entry = isGranted ? space.peekAny(key) : undefined;
-      return [isGranted ? Status.granted : Status.again, 0, ticket, entry ? resultOf(space, entry) : null];
+      const entry = isGranted ? keyspace.peekAny(key) : undefined;
+      return [isGranted ? Status.granted : Status.again, 0, ticket, entry ? resultOf(keyspace, entry) : null];
     },
   };
   if (turns.take(request)) return request.resultOf(true);
-  space.awaited = { what: request, waitMs };
+  keyspace.awaited = { what: request, waitMs };
   return null;
 };
 
@@ -53,14 +53,14 @@ export const takeTurn: Execute = (space, { keys, numbers }) => {
  * `put` gets a fourth number, which is 1 if other callers are waiting.
  */
 export function inTurn(write: Execute): Execute {
-  return (space, request) => {
-    const { turns } = space;
+  return (keyspace, request) => {
+    const { turns } = keyspace;
     const name = turns.isEmpty ? "" : nameOf(request.keys[0]!);
     const holder = turns.holderOf(name);
     const ticket = request.numbers[At.putInTurn.turn];
-    if (holder === 0 || (ticket === overtaking && !turns.isExclusive(name))) return write(space, request);
+    if (holder === 0 || (ticket === overtaking && !turns.isExclusive(name))) return write(keyspace, request);
     if (holder !== ticket) return [0, 0, 0, 1];
-    const result = write(space, request);
+    const result = write(keyspace, request);
     turns.pass(name);
     return Array.isArray(result) && turns.holderOf(name) !== 0
       ? Object.assign([...result], { 3: 1 })
@@ -75,12 +75,12 @@ export function endTurnOf(key: Uint8Array, ticket: number, version: Version | un
   return operation(Code.endTurn, [key], { ticket, since: version?.since ?? 0, lsn: version?.lsn ?? 0 });
 }
 
-export const endTurn: Execute = (space, { keys, numbers }) => {
+export const endTurn: Execute = (keyspace, { keys, numbers }) => {
   const ticket = numbers[At.endTurn.ticket]!;
   const since = numbers[At.endTurn.since]!;
   const lsn = numbers[At.endTurn.lsn]!;
   const name = nameOf(keys[0]!);
-  if (space.turns.holderOf(name) === ticket) space.turns.pass(name);
-  const entry = space.peekAny(keys[0]!);
-  return Number(entry === undefined ? lsn === 0 : entry.writtenAt === lsn && since === space.born);
+  if (keyspace.turns.holderOf(name) === ticket) keyspace.turns.pass(name);
+  const entry = keyspace.peekAny(keys[0]!);
+  return Number(entry === undefined ? lsn === 0 : entry.writtenAt === lsn && since === keyspace.born);
 };

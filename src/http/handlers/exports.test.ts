@@ -76,10 +76,10 @@ test.each([
     "a part of a collection outside a batch",
     "/import?now=1",
     () => {
-      const space = new Keyspace(store);
-      space.begin(0, 1, false);
+      const keyspace = new Keyspace(store);
+      keyspace.begin(0, 1, false);
       const names = Array.from({ length: 9_000 }, (_, i) => Buffer.from(`member ${i}`));
-      execute(space, operation(Code.setAdd, [Buffer.from("set")], { names }));
+      execute(keyspace, operation(Code.setAdd, [Buffer.from("set")], { names }));
       return [...imagesOf(store)][0]!;
     },
   ],

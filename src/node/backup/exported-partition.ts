@@ -92,9 +92,9 @@ export class ExportedPartition {
 
   /** The entries as an operation would find them now. */
   keyspace(): Keyspace {
-    const space = new Keyspace(this.#store);
-    space.begin(this.#runtime.wallMs() + this.#offsetMs, this.#lsn, false);
-    return space;
+    const keyspace = new Keyspace(this.#store);
+    keyspace.begin(this.#runtime.wallMs() + this.#offsetMs, this.#lsn, false);
+    return keyspace;
   }
 
   images(): Generator<Buffer> {
@@ -111,9 +111,9 @@ export class ExportedPartition {
  * them. `nowMs` is on the partition's clock.
  */
 export function freeInvalidated(store: PartitionStore, lsn: number, nowMs: number): void {
-  const space = new Keyspace(store);
-  const lazyFree = new LazyFree(space, (atMs, change) => {
-    space.begin(atMs, lsn, false);
+  const keyspace = new Keyspace(store);
+  const lazyFree = new LazyFree(keyspace, (atMs, change) => {
+    keyspace.begin(atMs, lsn, false);
     change();
   });
   while (lazyFree.step(nowMs, freedPerStep) > 0);

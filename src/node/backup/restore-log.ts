@@ -41,8 +41,8 @@ export class RestoreLog {
   #copies: RestoredCopy[] = [];
   readonly #byVersion = new Map<number, RestoredCopy>();
 
-  constructor(space: Keyspace) {
-    const entry = space.peek(restoreLogKey);
+  constructor(keyspace: Keyspace) {
+    const entry = keyspace.peek(restoreLogKey);
     if (entry === undefined) return;
     const stored = JSON.parse(entry.stored.toString("utf8")) as { format: number; copies: RestoredCopy[] };
     if (stored.format === format) this.#copies = stored.copies;

@@ -29,7 +29,7 @@ export class LazyFree {
   /** What requests have written since the last pass. */
   addedBytes = 0;
   readonly #mayRefuseWrites: () => boolean;
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   readonly #write: (nowMs: number, change: () => void) => void;
   #pass: Pass | undefined;
   /** When the last pass ended, and the entries that it left. */
@@ -37,18 +37,18 @@ export class LazyFree {
 
   /** `write` applies a change to the keyspace as one owner-initiated write. */
   constructor(
-    space: Keyspace,
+    keyspace: Keyspace,
     write: (nowMs: number, change: () => void) => void,
     mayRefuseWrites: () => boolean = () => false,
   ) {
     this.#mayRefuseWrites = mayRefuseWrites;
-    this.#space = space;
+    this.#keyspace = keyspace;
     this.#write = write;
   }
 
   /** When the next step is due, which may be in the past. */
   get dueAtMs(): number {
-    const { store } = this.#space;
+    const { store } = this.#keyspace;
     const { invalidations } = store;
     if (invalidations.last === 0) return Number.POSITIVE_INFINITY;
     if (this.#pass !== undefined || invalidations.size >= urgentMarkers) return 0;
@@ -65,30 +65,30 @@ export class LazyFree {
     // The wall clock may have been set back.
     this.#ended.atMs = Math.min(this.#ended.atMs, nowMs);
     if (nowMs < this.dueAtMs) return 0;
-    const space = this.#space;
-    const { store } = space;
+    const keyspace = this.#keyspace;
+    const { store } = keyspace;
     this.#pass ??= { upTo: store.invalidations.last, tags: store.invalidations.onlyTags(), cursor: 0 };
     const pass = this.#pass;
     const keys = pass.tags === undefined ? this.#scan(pass, limit) : this.#lookUp(pass, limit);
     this.#write(nowMs, () => {
       for (const key of keys) {
         const verdict = store.verdictOf(key);
-        if (verdict === Verdict.over) space.remove(key);
-        else if (verdict === Verdict.stale) space.outdate(key);
+        if (verdict === Verdict.over) keyspace.remove(key);
+        else if (verdict === Verdict.stale) keyspace.outdate(key);
       }
     });
     if (pass.cursor === cursorEnd || pass.tags?.length === 0) {
       this.#pass = undefined;
       this.addedBytes = 0;
       this.#ended = { atMs: nowMs, size: store.size };
-      this.#write(nowMs, () => space.invalidate(Invalidation.forget, noName, pass.upTo));
+      this.#write(nowMs, () => keyspace.invalidate(Invalidation.forget, noName, pass.upTo));
     }
     return limit;
   }
 
   #scan(pass: Pass, limit: number): Key[] {
     const keys: Key[] = [];
-    pass.cursor = this.#space.store.invalidated(pass.cursor, limit, (key) =>
+    pass.cursor = this.#keyspace.store.invalidated(pass.cursor, limit, (key) =>
       keys.push(keyOf(Buffer.from(key))),
     );
     return keys;
@@ -97,7 +97,7 @@ export class LazyFree {
   #lookUp(pass: Pass, limit: number): Key[] {
     const keys: Key[] = [];
     for (let lookups = 0; pass.tags?.length && lookups + keys.length < limit; lookups++) {
-      const listed = this.#space.store.keysWithTag(pass.tags.pop()!);
+      const listed = this.#keyspace.store.keysWithTag(pass.tags.pop()!);
       if (listed === undefined) pass.tags = undefined;
       else for (const key of listed) keys.push(key);
     }

@@ -8,19 +8,19 @@ import type { Result } from "../../engine/results/result.ts";
 import { beginWait, type Listener } from "../protocol/answers.ts";
 
 export class LoadWaiters {
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   readonly #answer: (to: Listener, number: number, result: Result) => void;
 
   /** `answer` delivers a result once the writes that it depends on are committed. */
-  constructor(space: Keyspace, answer: (to: Listener, number: number, result: Result) => void) {
-    this.#space = space;
+  constructor(keyspace: Keyspace, answer: (to: Listener, number: number, result: Result) => void) {
+    this.#keyspace = keyspace;
     this.#answer = answer;
   }
 
   /** Parks the current request until the load or key that it waits for changes. */
   wait(request: Request, to: Listener, number: number): void {
-    const { what, waitMs } = this.#space.awaited!;
-    const { loads, turns } = this.#space;
+    const { what, waitMs } = this.#keyspace.awaited!;
+    const { loads, turns } = this.#keyspace;
     const waiter = {
       isLate: typeof what === "object" && "isLate" in what && what.isLate,
       untilMs: Math.min(beginWait(to, number, []), loads.nowMs + waitMs),
@@ -34,7 +34,7 @@ export class LoadWaiters {
 
   /** Answers the waiters whose turn has come. They read the entry only now, because a request may be rolled back. */
   grantTurns(): void {
-    for (const { request, notify } of this.#space.turns.takeGranted()) notify(request.resultOf(true));
+    for (const { request, notify } of this.#keyspace.turns.takeGranted()) notify(request.resultOf(true));
   }
 
   /** Wakes the waiters and makes them retry. */
@@ -43,8 +43,8 @@ export class LoadWaiters {
   }
 
   close(): void {
-    this.free(this.#space.loads.close());
-    this.free(this.#space.turns.close());
+    this.free(this.#keyspace.loads.close());
+    this.free(this.#keyspace.turns.close());
   }
 
   complete({ waiters, result }: CompletedLoad): void {
@@ -53,8 +53,8 @@ export class LoadWaiters {
 
   /** `nowMs`: on the monotonic clock. */
   expire(nowMs: number): void {
-    this.free(this.#space.loads.expire(nowMs));
-    const { turns } = this.#space;
+    this.free(this.#keyspace.loads.expire(nowMs));
+    const { turns } = this.#keyspace;
     if (turns.isEmpty) return;
     for (const { request, notify } of turns.expire(nowMs)) notify(request.resultOf(false));
     this.grantTurns();
@@ -62,6 +62,6 @@ export class LoadWaiters {
 
   /** Cancels the loads of callers that have left the cluster. */
   review(isMember: (incarnation: string) => boolean): void {
-    this.free(this.#space.loads.endOrphaned(isMember));
+    this.free(this.#keyspace.loads.endOrphaned(isMember));
   }
 }

@@ -108,7 +108,7 @@ export class OwnedPartition implements StreamOwner {
   expired = 0;
   evicted = 0;
   readonly #host: OwnerHost;
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   readonly #lazyFree: LazyFree;
   readonly #loadWaiters: LoadWaiters;
   readonly #progress = new ConditionVariable();
@@ -140,15 +140,15 @@ export class OwnedPartition implements StreamOwner {
     this.tail = tail;
     this.readers = readers;
     this.#committedLsn = data.lsn;
-    this.#space = new Keyspace(data.store, data.born ?? since, since, readers);
-    this.#space.host = host;
-    this.#space.partition = partition;
-    this.#loadWaiters = new LoadWaiters(this.#space, (to, number, result) =>
+    this.#keyspace = new Keyspace(data.store, data.born ?? since, since, readers);
+    this.#keyspace.host = host;
+    this.#keyspace.partition = partition;
+    this.#loadWaiters = new LoadWaiters(this.#keyspace, (to, number, result) =>
       this.#answer(to, number, result),
     );
     this.locks = new SlotLocks({
       since,
-      clock: this.#space.scriptClock,
+      clock: this.#keyspace.scriptClock,
       newUndoLog: () => new UndoLog(data.store, host.undoMemory),
       released: () => {
         host.unlocked(partition);
@@ -156,7 +156,7 @@ export class OwnedPartition implements StreamOwner {
       },
     });
     this.#lazyFree = new LazyFree(
-      this.#space,
+      this.#keyspace,
       (nowMs, change) => this.#write(nowMs, change, "tidying"),
       () => this.isFull() || host.exemptRoomBytes(this) < ampleRoomBytes,
     );
@@ -164,7 +164,7 @@ export class OwnedPartition implements StreamOwner {
 
   /** See `Keyspace.born`. */
   get born(): number {
-    return this.#space.born;
+    return this.#keyspace.born;
   }
 
   /** Whether writes that add data must be refused for lack of memory. */
@@ -179,11 +179,11 @@ export class OwnedPartition implements StreamOwner {
 
   /** The number of lookups that found their key. */
   get hits(): number {
-    return this.#space.hits;
+    return this.#keyspace.hits;
   }
 
   get misses(): number {
-    return this.#space.misses;
+    return this.#keyspace.misses;
   }
 
   /** The number of writes and replies that are waiting for replicas or near caches. */
@@ -215,7 +215,7 @@ export class OwnedPartition implements StreamOwner {
   #setFollowers(followers: readonly Follower[]): void {
     this.#followers = followers;
     this.#watched = followers.find(({ needsExpiries }) => needsExpiries !== undefined);
-    this.#space.isWatched = this.#watched !== undefined;
+    this.#keyspace.isWatched = this.#watched !== undefined;
     this.streams = followers.filter((follower) => follower instanceof ReplicaStream);
   }
 
@@ -225,7 +225,7 @@ export class OwnedPartition implements StreamOwner {
       this.#followers.length > 0 ||
       this.data.history !== undefined ||
       this.readers?.hasReaders === true ||
-      !this.#space.absent.isEmpty
+      !this.#keyspace.absent.isEmpty
     );
   }
 
@@ -244,7 +244,7 @@ export class OwnedPartition implements StreamOwner {
 
   #isKeyCommitted(key: Key): boolean {
     if (this.#uncommitted.isEmpty) return true;
-    const hash = this.#space.hash(key);
+    const hash = this.#keyspace.hash(key);
     if (this.#uncommitted.has(hash)) return false;
     if (!this.#uncommitted.has(markerHash)) return true;
     // An entry that no marker hides is the same with and without it.
@@ -257,7 +257,7 @@ export class OwnedPartition implements StreamOwner {
   isUnaffectedBy(invalidation: Operation): boolean {
     const { lsn, store } = this.data;
     if (this.#idleAtLsn !== lsn) {
-      if (this.visible !== lsn || !this.locks.isEmpty || !this.#space.loads.isEmpty) return false;
+      if (this.visible !== lsn || !this.locks.isEmpty || !this.#keyspace.loads.isEmpty) return false;
       this.#idleAtLsn = lsn;
     }
     return !mayMatch(store, this.#watched !== undefined, invalidation);
@@ -336,7 +336,7 @@ export class OwnedPartition implements StreamOwner {
   /** The fast path for a GET that changes nothing and waits for nothing. Undefined if the read doesn't qualify. */
   readPlain(key: Key, wallMs: number): Span | null | undefined {
     if (!this.#isKeyCommitted(key) || this.readers?.isClean(key) === false) return undefined;
-    const value = this.#space.readPlain(key, wallMs + this.data.clockOffsetMs);
+    const value = this.#keyspace.readPlain(key, wallMs + this.data.clockOffsetMs);
     if (value !== undefined) this.#sample(key);
     return value;
   }
@@ -360,7 +360,7 @@ export class OwnedPartition implements StreamOwner {
     if (typeof lock === "number") return answerNow(to, number, [lock]);
     if ((options.flags & TokenFlag.commit) !== 0) return this.#answer(to, number, [1]);
     const readsClock = (options.flags & TokenFlag.readClock) !== 0;
-    return answerNow(to, number, [readsClock ? this.#space.scriptClock.earliestFor(lock.slots) : 1]);
+    return answerNow(to, number, [readsClock ? this.#keyspace.scriptClock.earliestFor(lock.slots) : 1]);
   }
 
   /** Stops granting slot locks and reservations, and resolves when none is held. */
@@ -378,28 +378,28 @@ export class OwnedPartition implements StreamOwner {
     if (!fits(request, data.store, nowMs)) return this.#refuse(to, number, "OPERATION_TOO_LARGE");
     this.#sample(request.keys[0]);
     if (this.#watched?.needsExpiries === true) this.#removeGone(request, nowMs);
-    const space = this.#space;
-    space.begin(nowMs, data.lsn + 1, this.#isFollowed());
-    space.undo = lock?.undo;
+    const keyspace = this.#keyspace;
+    keyspace.begin(nowMs, data.lsn + 1, this.#isFollowed());
+    keyspace.undo = lock?.undo;
     this.#idleAtLsn = -1;
     let result: Result | undefined;
     try {
       const isLimited = adds && !isAdmitted && this.mayExceedShare(request);
-      result = isLimited ? this.#executeWithinShare(request) : execute(space, request);
+      result = isLimited ? this.#executeWithinShare(request) : execute(keyspace, request);
     } catch (thrown) {
       return this.#failed(to, number, thrown);
     }
     if (result === undefined) {
-      const { completedLoads } = space;
+      const { completedLoads } = keyspace;
       this.#refuse(to, number, "EXEMPT_FULL");
       this.#end(completedLoads);
       return true;
     }
-    if (space.awaited !== undefined) {
+    if (keyspace.awaited !== undefined) {
       this.#loadWaiters.wait(request, to, number);
       return false;
     }
-    const hasChanged = space.changes > 0;
+    const hasChanged = keyspace.changes > 0;
     // A read that is resent without the write that followed it may be executed again.
     const dedupRecord =
       sent === undefined || sent.keepsResult === true || mayChange(request) ? sent : undefined;
@@ -409,14 +409,14 @@ export class OwnedPartition implements StreamOwner {
       const { origin, sequence, oldest } = dedupRecord;
       data.dedupRecords.recordExecution(origin, sequence, oldest, written);
     }
-    const cause = space.keepsValues ? "use" : undefined;
-    if (hasChanged) this.#changed(space.effects, dedupRecord, written, cause, commitsLater);
+    const cause = keyspace.keepsValues ? "use" : undefined;
+    if (hasChanged) this.#changed(keyspace.effects, dedupRecord, written, cause, commitsLater);
     else if (dedupRecord?.keepsResult === true) this.#replicateResult(dedupRecord, written!);
     const waits = this.#committedLsn < data.lsn && (hasChanged || this.#isDirty(request));
     // Read these before replying, because the reply's callback may submit another request synchronously.
-    const addedBytes = adds && hasChanged ? space.addedBytes : 0;
+    const addedBytes = adds && hasChanged ? keyspace.addedBytes : 0;
     this.#lazyFree.addedBytes += addedBytes;
-    const { used, completedLoads } = space;
+    const { used, completedLoads } = keyspace;
     const isAnswered =
       commitsLater || isHook
         ? answerNow(to, number, result)
@@ -438,7 +438,7 @@ export class OwnedPartition implements StreamOwner {
         if (ref === 0 || !store.access.isGone(ref, nowMs)) continue;
         const cause = this.isInvalidated(key) ? "tidying" : "expiry";
         if (cause === "expiry") this.expired++;
-        this.#write(nowMs, () => this.#space.remove(key), cause);
+        this.#write(nowMs, () => this.#keyspace.remove(key), cause);
       }
     }
   }
@@ -452,8 +452,8 @@ export class OwnedPartition implements StreamOwner {
   #executeWithinShare(request: Request): Result | undefined {
     const { store } = this.data;
     const sizeBytesMax = store.exemptBytes + Math.max(this.#host.exemptRoomBytes(this), 0);
-    const savepoint = new Savepoint(this.#space);
-    const result = execute(this.#space, request);
+    const savepoint = new Savepoint(this.#keyspace);
+    const result = execute(this.#keyspace, request);
     if (store.exemptBytes > sizeBytesMax && savepoint.rollBack()) return undefined;
     savepoint.release();
     return result;
@@ -461,12 +461,12 @@ export class OwnedPartition implements StreamOwner {
 
   /** Ends a request. If it completed a load, the waiting callers get the value, even if it wasn't stored. */
   #end(completions: Keyspace["completedLoads"]): void {
-    const space = this.#space;
+    const keyspace = this.#keyspace;
     if (completions.length > 0) for (const one of completions) this.#loadWaiters.complete(one);
-    space.end();
-    const { freed } = space.loads;
+    keyspace.end();
+    const { freed } = keyspace.loads;
     if (freed.length > 0) this.#loadWaiters.free(freed);
-    if (!space.turns.isEmpty) this.#loadWaiters.grantTurns();
+    if (!keyspace.turns.isEmpty) this.#loadWaiters.grantTurns();
   }
 
   /**
@@ -481,7 +481,7 @@ export class OwnedPartition implements StreamOwner {
   #prolong(used: Keyspace["used"], nowMs: number): void {
     const prolong = (): void => {
       for (const { key, expiresAtMs } of used) {
-        if (this.#space.has(key)) this.#space.retime(key, expiresAtMs);
+        if (this.#keyspace.has(key)) this.#keyspace.retime(key, expiresAtMs);
       }
     };
     this.#write(nowMs, prolong, "use");
@@ -489,10 +489,10 @@ export class OwnedPartition implements StreamOwner {
 
   /** Applies `change` as one owner-initiated write. */
   #write(nowMs: number, change: () => void, cause: Cause): void {
-    const space = this.#space;
-    space.begin(nowMs, this.data.lsn + 1, this.#isFollowed());
+    const keyspace = this.#keyspace;
+    keyspace.begin(nowMs, this.data.lsn + 1, this.#isFollowed());
     change();
-    if (space.changes > 0) this.#changed(space.effects, undefined, undefined, cause);
+    if (keyspace.changes > 0) this.#changed(keyspace.effects, undefined, undefined, cause);
   }
 
   /** Removes expired or invalidated entries through owner-initiated writes. Returns the number of entries examined. */
@@ -509,7 +509,7 @@ export class OwnedPartition implements StreamOwner {
    * unknown. Deadlines of replies count only if they are before the monotonic time `horizonMs`.
    */
   dueAtMs(horizonMs: number): number {
-    const { loads, turns } = this.#space;
+    const { loads, turns } = this.#keyspace;
     if (!loads.isEmpty || !turns.isEmpty || !this.locks.isEmpty) return 0;
     if (this.#uncommitted.mayExpireBefore(horizonMs)) return 0;
     return Math.min(this.data.store.dueAtMs, this.#lazyFree.dueAtMs) - this.data.clockOffsetMs;
@@ -538,18 +538,18 @@ export class OwnedPartition implements StreamOwner {
 
   /** Removes an entry in any state through an owner-initiated write. */
   remove(key: Key): void {
-    this.#write(0, () => this.#space.remove(key), "tidying");
+    this.#write(0, () => this.#keyspace.remove(key), "tidying");
   }
 
   /** Executes an operation as an owner-initiated write, which no limit refuses. */
   apply(operation: Operation): void {
-    this.#write(0, () => execute(this.#space, operation), "tidying");
+    this.#write(0, () => execute(this.#keyspace, operation), "tidying");
   }
 
   /** Removes the entries with the tag through an owner-initiated write, if there are any. */
   removeTagged(tag: Buffer): void {
     if (this.data.store.keysWithTag(tag)?.length === 0) return;
-    this.#write(0, () => this.#space.invalidate(Invalidation.deleteTag, tag), "tidying");
+    this.#write(0, () => this.#keyspace.invalidate(Invalidation.deleteTag, tag), "tidying");
   }
 
   /** Cancels the loads of nodes that have left the cluster, and lets their locks expire early. */
@@ -562,7 +562,7 @@ export class OwnedPartition implements StreamOwner {
   expire(nowMs: number): void {
     this.#loadWaiters.expire(nowMs);
     this.locks.expire(nowMs);
-    this.#space.absent.expire(nowMs);
+    this.#keyspace.absent.expire(nowMs);
     if (this.waiting === 0) return;
     const why = `the replicas of partition ${this.partition} did not confirm in time`;
     this.#uncommitted.expire(
@@ -650,7 +650,7 @@ export class OwnedPartition implements StreamOwner {
 
   /** Handles an internal error. Changes made before the exception stay, and are sent to all followers. */
   #failed(to: Listener, number: number, thrown: unknown): true {
-    const { changes, effects } = this.#space;
+    const { changes, effects } = this.#keyspace;
     if (changes > 0) this.#changed(effects, undefined, undefined);
     this.#host.internalError(thrown, this.partition);
     const outcome = changes > 0 ? "unknown" : "none";
@@ -699,10 +699,10 @@ export class OwnedPartition implements StreamOwner {
       return;
     }
     const isRead = cause !== "use" && this.readers?.changed(effects, lsn) === true;
-    const { absent } = this.#space;
+    const { absent } = this.#keyspace;
     if (!absent.isEmpty) {
       for (const { kind, key } of effects)
-        if (kind !== EffectKind.delete) absent.written(this.#space.hash(key));
+        if (kind !== EffectKind.delete) absent.written(this.#keyspace.hash(key));
     }
     const { history } = this.data;
     if (history !== undefined) {
@@ -730,7 +730,7 @@ export class OwnedPartition implements StreamOwner {
     if (!mustWait) this.#committedLsn = lsn;
     else {
       for (const { key } of write.effects!) {
-        this.#uncommitted.add(lsn, key.length === 0 ? markerHash : this.#space.hash(key));
+        this.#uncommitted.add(lsn, key.length === 0 ? markerHash : this.#keyspace.hash(key));
       }
     }
   }

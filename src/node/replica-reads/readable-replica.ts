@@ -50,7 +50,7 @@ export class ReadableReplica implements ReplicaReads {
   readonly source: Source = new Source(0, Number.NEGATIVE_INFINITY);
   readonly #partition: number;
   readonly #context: ReadableReplicaContext;
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   /** Per bucket: the LSN and the key hash of the last write that wasn't visible on arrival, and the last such LSN of any other key. */
   readonly #dirtyLsns = new Float64Array(dirtyBuckets);
   readonly #dirtyHashes = new Int32Array(dirtyBuckets);
@@ -73,8 +73,8 @@ export class ReadableReplica implements ReplicaReads {
     this.#nearBuckets = new CachedBuckets(replica.store);
     this.#firstLsn = replica.lsn;
     this.#lastLsn = replica.lsn;
-    this.#space = new Keyspace(replica.store, replica.born, replica.since);
-    this.#space.host = { tokenBase: context.tokenBase };
+    this.#keyspace = new Keyspace(replica.store, replica.born, replica.since);
+    this.#keyspace.host = { tokenBase: context.tokenBase };
     replica.reads = this;
   }
 
@@ -142,7 +142,7 @@ export class ReadableReplica implements ReplicaReads {
   mayRead(request: Request, nowMs: number): boolean {
     // No earlier than the owner's clock, so an entry that is alive here is alive there.
     const wallMs = Math.ceil(this.#grantedWallMs + (nowMs - this.#askedAtMs) * driftFactor) + clockMarginMs;
-    this.#space.begin(wallMs, 0, false);
+    this.#keyspace.begin(wallMs, 0, false);
     if (request.code !== atomicBatchCode) return this.#mayRead(request.keys[0]!, wallMs);
     const { parts } = request;
     return (
@@ -175,14 +175,14 @@ export class ReadableReplica implements ReplicaReads {
   }
 
   submit(request: Request, listener: Pick<Listener, "done">, number: number): void {
-    const space = this.#space;
-    const { hits } = space;
+    const keyspace = this.#keyspace;
+    const { hits } = keyspace;
     // Only the owner grants loads.
-    const result = execute(space, request.code === Code.load ? readIn(request) : request);
-    if (request.code !== atomicBatchCode) this.#count(request, space.hits > hits || result === 1);
+    const result = execute(keyspace, request.code === Code.load ? readIn(request) : request);
+    if (request.code !== atomicBatchCode) this.#count(request, keyspace.hits > hits || result === 1);
     else for (const [i, part] of request.parts.entries()) this.#count(part, (result as Result[])[i] !== null);
     listener.done(number, result);
-    space.end();
+    keyspace.end();
   }
 
   #count({ code, keys, flags }: Operation, isHit: boolean): void {

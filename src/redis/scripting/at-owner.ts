@@ -94,9 +94,9 @@ export class OwnerRunner implements ScriptRunner {
     this.#commandOut = new ReplyWriter(environment.context.buffers, 2, 0);
   }
 
-  run(space: Keyspace, operation: Operation): Result {
+  run(keyspace: Keyspace, operation: Operation): Result {
     const { keys, values, flags } = operation;
-    const host = new OwnerHost(this.#environment, this.#ring, space, operation, this.#commandOut);
+    const host = new OwnerHost(this.#environment, this.#ring, keyspace, operation, this.#commandOut);
     const seed = this.#environment.context.runtime.random();
     const run = new Run(
       {
@@ -108,12 +108,12 @@ export class OwnerRunner implements ScriptRunner {
       },
       host,
     );
-    const isAlone = space.scriptSteps === 0;
+    const isAlone = keyspace.scriptSteps === 0;
     const budget = isAlone && (flags & Flag.mayEscalate) === 0 ? shortScriptSteps : stepsMax;
-    const steps = Math.max(budget - space.scriptSteps, stepsMin);
+    const steps = Math.max(budget - keyspace.scriptSteps, stepsMin);
     const out = this.#out;
     out.protocol = (flags & Flag.resp3) === 0 ? 2 : 3;
-    const savepoint = new Savepoint(space);
+    const savepoint = new Savepoint(keyspace);
     let failure: string | undefined;
     try {
       failure = this.#engine.start(run, out, steps);
@@ -123,15 +123,15 @@ export class OwnerRunner implements ScriptRunner {
       savepoint.rollBack();
       throw thrown;
     }
-    space.scriptSteps += run.steps;
+    keyspace.scriptSteps += run.steps;
     if (run.isSuspended) failure = host.failure;
     else if (failure === undefined) {
-      if (outputBytes(space) + out.size > outputBytesMax) failure = needsLocks;
+      if (outputBytes(keyspace) + out.size > outputBytesMax) failure = needsLocks;
     } else if (host.commands > manyCommands) failure = tooMuchWork;
     else if (!isAlone) failure = needsLocks;
     if (failure === undefined) {
       savepoint.release();
-      space.scriptReplyBytes += out.size;
+      keyspace.scriptReplyBytes += out.size;
       return spanOf(out.drain());
     }
     out.reset();
@@ -148,7 +148,7 @@ class OwnerHost implements ScriptHost {
   commands = 0;
   readonly #environment: Environment;
   readonly #ring: RingView;
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   readonly #operation: Operation;
   readonly #out: ReplyWriter;
   #deadlineMs: number | undefined;
@@ -158,13 +158,13 @@ class OwnerHost implements ScriptHost {
   constructor(
     environment: Environment,
     ring: RingView,
-    space: Keyspace,
+    keyspace: Keyspace,
     operation: Operation,
     out: ReplyWriter,
   ) {
     this.#ring = ring;
     this.#environment = environment;
-    this.#space = space;
+    this.#keyspace = keyspace;
     this.#operation = operation;
     this.#out = out;
   }
@@ -176,7 +176,7 @@ class OwnerHost implements ScriptHost {
     const environment = this.#environment;
     const { runtime, counts } = environment.context;
     const { keys, flags } = this.#operation;
-    const { nowMs } = this.#space;
+    const { nowMs } = this.#keyspace;
     if ((flags & Flag.mayEscalate) !== 0 && this.#isLate(runtime.monotonicMs()))
       return this.#stop(tooMuchWork);
     const spec = environment.commandOf(args, (flags & Flag.readOnly) !== 0);
@@ -203,20 +203,20 @@ class OwnerHost implements ScriptHost {
   }
 
   #execute({ operations, reply }: Plan, protocol: Protocol): Buffer | undefined {
-    const space = this.#space;
+    const keyspace = this.#keyspace;
     const mayEscalate = (this.#operation.flags & Flag.mayEscalate) !== 0;
     const results: Result[] = [];
     let readBytes = 0;
     for (let i = 0; i < operations.length; i++) {
       const operation = operations.at(i)!;
       if (!this.#areDeclared(operation.keys)) return undefined;
-      if (!fits(operation, space.store, space.nowMs)) return this.#stop(tooMuchWork);
+      if (!fits(operation, keyspace.store, keyspace.nowMs)) return this.#stop(tooMuchWork);
       // A script that escalates later has to be rolled back.
-      if (mayEscalate && mayChange(operation) && mayOverflow(space.undo!, [operation])) return undefined;
-      const result = execute(space, operation);
+      if (mayEscalate && mayChange(operation) && mayOverflow(keyspace.undo!, [operation])) return undefined;
+      const result = execute(keyspace, operation);
       if (isOverLimit(result)) return this.#stop((result as Failure).failure);
       if (result instanceof Span) readBytes += result.length;
-      if (outputBytes(space) + readBytes > outputBytesMax) return this.#stop(tooMuchWork);
+      if (outputBytes(keyspace) + readBytes > outputBytesMax) return this.#stop(tooMuchWork);
       results.push(operations.length === 1 ? result : detached(result));
     }
     const out = this.#out;
@@ -231,7 +231,7 @@ class OwnerHost implements ScriptHost {
   /** As in Redis, time stands still during a script. */
   #readClock(): Buffer {
     if (this.#time !== undefined) return this.#time;
-    const { scriptClock, nowMs } = this.#space;
+    const { scriptClock, nowMs } = this.#keyspace;
     const slots = this.#operation.keys.map(({ bytes, from, to }) => slotOf(bytes, from, to));
     const micros = this.#environment.time(nowMs, scriptClock.earliestFor(slots));
     scriptClock.record(slots, micros);

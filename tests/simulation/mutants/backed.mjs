@@ -13,10 +13,10 @@ export const backed = {
   ],
   /** An invalidation of a tag removes the unsaved entries that the tag index lists. */
   invalidateUnsaved: [
-    { file: "engine/operations/invalidate.ts", code: "space.store.isUnsaved(key)", becomes: "false" },
+    { file: "engine/operations/invalidate.ts", code: "keyspace.store.isUnsaved(key)", becomes: "false" },
   ],
   /** `forget` removes an unsaved entry. */
-  forgetUnsaved: [{ file: operations, code: "isUnsaved(space.peekAny(keys[0]!))", becomes: "false" }],
+  forgetUnsaved: [{ file: operations, code: "isUnsaved(keyspace.peekAny(keys[0]!))", becomes: "false" }],
   /** A save marks an entry as saved although it has been written again. */
   markNewerAsSaved: [{ file: operations, code: "extension.writtenAt !== lsn", becomes: "false" }],
   /** An update of a backed cache ignores the version that it has read. */
@@ -36,7 +36,7 @@ export const backed = {
     {
       file: "engine/operations/types/entries.ts",
       code: "[writtenUs, deletedUs]",
-      becomes: "[isStale ? space.host.nextWriteUs(0) : writtenUs, deletedUs]",
+      becomes: "[isStale ? keyspace.host.nextWriteUs(0) : writtenUs, deletedUs]",
     },
   ],
   /** A write's time is that of its owner's wall clock, even if the node has seen a later one. */

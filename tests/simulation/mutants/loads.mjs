@@ -54,8 +54,8 @@ export const loads = {
   acceptOldToken: [
     {
       file: "engine/operations/types/load-completion.ts",
-      code: "if (token.ownershipEpoch !== space.ownershipEpoch) return notStored;",
-      becomes: "if (token.ownershipEpoch !== space.ownershipEpoch) return store();",
+      code: "if (token.ownershipEpoch !== keyspace.ownershipEpoch) return notStored;",
+      becomes: "if (token.ownershipEpoch !== keyspace.ownershipEpoch) return store();",
     },
   ],
   /** A load stores its value although the key was written after the load started. */
@@ -95,8 +95,8 @@ export const loads = {
     {
       file: "engine/operations/types/keys.ts",
       within: "expire",
-      becomes: `const ref = space.store.access.refOf(space.hash(keys[0]!), keys[0]!);
-        if (ref !== 0) space.retime(keys[0]!, space.store.access.expiresAtMs(ref));
+      becomes: `const ref = keyspace.store.access.refOf(keyspace.hash(keys[0]!), keys[0]!);
+        if (ref !== 0) keyspace.retime(keys[0]!, keyspace.store.access.expiresAtMs(ref));
         $&`,
     },
   ],

@@ -10,7 +10,7 @@ export const readers = {
     {
       file: "node/partition/owned-partition.ts",
       code: "this.readers?.gated(to, request)",
-      becomes: "request?.keys.length === 0 && this.#space.changes === 0 ? to : $&",
+      becomes: "request?.keys.length === 0 && this.#keyspace.changes === 0 ? to : $&",
     },
   ],
   /** Near caches keep the entries that a marker hides. */

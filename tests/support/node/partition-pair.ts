@@ -44,7 +44,7 @@ function embedded({ buffer }: Span): Span {
 export class PartitionPair {
   readonly owner = testStores().create({ low: 1, high: 2 });
   readonly replica = testStores().create({ low: 3, high: 4 });
-  readonly space = new Keyspace(this.owner);
+  readonly keyspace = new Keyspace(this.owner);
   nowMs = 1_000;
   /** The size of the values that the last batch sent to the replica. */
   effectBytes = 0;
@@ -53,15 +53,15 @@ export class PartitionPair {
   #lsn = 0;
 
   run(...parts: Operation[]): Plain[] {
-    const { space } = this;
-    space.begin(this.nowMs, ++this.#lsn, true);
+    const { keyspace } = this;
+    keyspace.begin(this.nowMs, ++this.#lsn, true);
     const sent = decodeOperations(encodedOperations(parts));
     const results = execute(
-      space,
+      keyspace,
       atomicBatchOf(sent.map((part) => ({ ...part, values: part.values.map(embedded) }))),
     );
-    const { answer, effects } = decodeEffects(encodeEffects(encodedResult(results), space.effects));
-    expect(effects).toHaveLength(space.changes);
+    const { answer, effects } = decodeEffects(encodeEffects(encodedResult(results), keyspace.effects));
+    expect(effects).toHaveLength(keyspace.changes);
     const replica = { store: this.replica } as Partition;
     for (const effect of effects) expect(isApplicable(replica, effect, true)).toBe(true);
     applyEffects(replica, effects, this.#lsn);

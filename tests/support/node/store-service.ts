@@ -39,7 +39,7 @@ export class StoreService implements CacheService {
   /** The ancestors that an export reports. */
   ancestors: readonly WireAncestor[] = [];
   readonly #runtime: Runtime;
-  readonly #space = new Keyspace(testStores().create());
+  readonly #keyspace = new Keyspace(testStores().create());
   #held: (() => void)[] | undefined;
   #heldWaiters: (() => void)[] = [];
 
@@ -89,13 +89,13 @@ export class StoreService implements CacheService {
       return;
     }
     this.executed++;
-    this.#space.begin(this.#runtime.wallMs(), this.executed, false);
-    done(undefined, execute(this.#space, request), this.nodeId);
+    this.#keyspace.begin(this.#runtime.wallMs(), this.executed, false);
+    done(undefined, execute(this.#keyspace, request), this.nodeId);
   }
 
   /** The milliseconds at which the key expires; 0 for never; undefined if it isn't there. */
   expiresAtMs(key: string): number | undefined {
-    return this.#space.store.peek(Buffer.from(key), Number.NEGATIVE_INFINITY)?.expiresAtMs;
+    return this.#keyspace.store.peek(Buffer.from(key), Number.NEGATIVE_INFINITY)?.expiresAtMs;
   }
 
   batch(): undefined {
@@ -117,8 +117,8 @@ export class StoreService implements CacheService {
   stats(): StatsReport {
     return {
       node_id: this.nodeId,
-      entries: this.#space.store.size,
-      entries_with_ttl: this.#space.store.sizeWithTtl,
+      entries: this.#keyspace.store.size,
+      entries_with_ttl: this.#keyspace.store.sizeWithTtl,
       partitions: [0],
       partition_count: 1,
       partition_copies: [1],
@@ -128,8 +128,8 @@ export class StoreService implements CacheService {
       under_replicated: [],
       memory_bytes: 0,
       memory_max_bytes: 0,
-      total_hits: this.#space.hits,
-      total_misses: this.#space.misses,
+      total_hits: this.#keyspace.hits,
+      total_misses: this.#keyspace.misses,
       total_evicted: 0,
       total_expired_by_ttl: 0,
       total_cleaned_by_release: 0,
@@ -218,7 +218,7 @@ export class StoreService implements CacheService {
   /** Exports the whole store as one chunk. */
   async exportPartition(): Promise<Buffer> {
     if (this.failure !== undefined) throw this.failure;
-    const { store } = this.#space;
+    const { store } = this.#keyspace;
     const { image } = store.image(0, Number.POSITIVE_INFINITY);
     const begin = {
       platform: "store",
@@ -233,7 +233,7 @@ export class StoreService implements CacheService {
   }
 
   lookUp(key: Buffer, done: LookedUp): void {
-    const stored = this.#space.store.peek(key, this.#runtime.wallMs());
+    const stored = this.#keyspace.store.peek(key, this.#runtime.wallMs());
     const sizeBytes = stored?.value.length ?? null;
     const where = { slot: 0, partition: 0, owner: this.nodeId, backups: [], incoming: "" };
     const sizes = { value_bytes: sizeBytes, memory_bytes: sizeBytes };

@@ -54,14 +54,14 @@ export function endOfWrites(values: readonly Span[]): number {
 }
 
 /** All accesses must be reads. Returns the value of each field. */
-export const getBitFields: Execute = (space, { keys, values }) => {
-  const draft = Draft.of(space, keys[0]!);
+export const getBitFields: Execute = (keyspace, { keys, values }) => {
+  const draft = Draft.of(keyspace, keys[0]!);
   return draft === undefined ? wrongType : values.map((value) => draft.read(decodeAccess(value)));
 };
 
 /** Returns each field's value (the old one for a `set`), or null if it overflowed and failed. */
-export const setBitFields: Execute = (space, { keys, values }) => {
-  const draft = Draft.of(space, keys[0]!);
+export const setBitFields: Execute = (keyspace, { keys, values }) => {
+  const draft = Draft.of(keyspace, keys[0]!);
   if (draft === undefined) return wrongType;
   const end = endOfWrites(values);
   if (end > valueSizeBytesMax) return stringTooLong;
@@ -77,7 +77,7 @@ export const setBitFields: Execute = (space, { keys, values }) => {
     return access.action === Action.set ? before : after;
   });
   // As in Redis, a failed write still extends the value, but sends no notification.
-  if (!hasWritten) space.by = undefined;
+  if (!hasWritten) keyspace.by = undefined;
   draft.store(end);
   return results;
 };
@@ -105,7 +105,7 @@ function wrap(value: bigint, { isSigned, bits }: FieldAccess): bigint {
 
 /** A value with changes that aren't stored yet. Only the bytes of the accessed fields are read, stored and replicated. */
 class Draft {
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   readonly #key: Key;
   /** Undefined: there is no entry. */
   readonly #length: number | undefined;
@@ -113,13 +113,13 @@ class Draft {
   readonly #changed = new Map<number, number>();
 
   /** Valid until the next look-up. Undefined: the key holds no plain string. */
-  static of(space: Keyspace, key: Key): Draft | undefined {
-    const length = space.lookUp(key) ? space.valueBytes : undefined;
-    return space.isOpaque ? undefined : new Draft(space, key, length);
+  static of(keyspace: Keyspace, key: Key): Draft | undefined {
+    const length = keyspace.lookUp(key) ? keyspace.valueBytes : undefined;
+    return keyspace.isOpaque ? undefined : new Draft(keyspace, key, length);
   }
 
-  private constructor(space: Keyspace, key: Key, length: number | undefined) {
-    this.#space = space;
+  private constructor(keyspace: Keyspace, key: Key, length: number | undefined) {
+    this.#keyspace = keyspace;
     this.#key = key;
     this.#length = length;
   }
@@ -152,14 +152,14 @@ class Draft {
       ({ place, bytes }): Patch => ({ place, removed: bytes.length, bytes: Buffer.from(bytes) }),
     );
     if (added.length > 0) patches.push({ place: length, removed: 0, bytes: added });
-    if (this.#length !== undefined) this.#space.patchEach(this.#key, patches);
-    else if (added.length > 0) this.#space.set(this.#key, spanOf(added), 0);
+    if (this.#length !== undefined) this.#keyspace.patchEach(this.#key, patches);
+    else if (added.length > 0) this.#keyspace.set(this.#key, spanOf(added), 0);
   }
 
   /** Reads the bytes as one big-endian number, with zeros beyond the end of the value. */
   #bytesIn(first: number, end: number): bigint {
     const storedEnd = Math.min(end, this.#length ?? 0);
-    const stored = first < storedEnd ? this.#space.part(first, storedEnd).bytes : undefined;
+    const stored = first < storedEnd ? this.#keyspace.part(first, storedEnd).bytes : undefined;
     let window = 0n;
     for (let place = first; place < end; place++)
       window = (window << 8n) | BigInt(this.#changed.get(place) ?? stored?.[place - first] ?? 0);

@@ -48,15 +48,15 @@ function combine(logic: number, to: Int32Array, from: Int32Array): void {
  * Keys: the destination, then the sources. Flags: a {@link Logic}. Returns the result's length. An empty
  * result deletes the destination.
  */
-export const combineBits: Execute = (space, { keys: [to, ...keys], flags }) => {
+export const combineBits: Execute = (keyspace, { keys: [to, ...keys], flags }) => {
   const sources: Buffer[] = [];
   let sizeBytes = 0;
   for (const key of keys) {
-    const length = space.lookUp(key) ? space.valueBytes : 0;
-    if (space.isOpaque) return wrongType;
+    const length = keyspace.lookUp(key) ? keyspace.valueBytes : 0;
+    if (keyspace.isOpaque) return wrongType;
     sizeBytes += length;
     if (sizeBytes > scannedBytesMax) return scanTooLong;
-    sources.push(length === 0 ? Buffer.alloc(0) : space.part(0, length).buffer);
+    sources.push(length === 0 ? Buffer.alloc(0) : keyspace.part(0, length).buffer);
   }
   const combination = new BitCombination(
     flags,
@@ -64,7 +64,7 @@ export const combineBits: Execute = (space, { keys: [to, ...keys], flags }) => {
   );
   for (const source of sources) combination.add(source, 0);
   const { result } = combination;
-  if (result.length === 0) space.delete(to!);
-  else space.set(to!, spanOf(result), 0);
+  if (result.length === 0) keyspace.delete(to!);
+  else keyspace.set(to!, spanOf(result), 0);
   return result.length;
 };

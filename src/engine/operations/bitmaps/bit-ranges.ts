@@ -34,15 +34,15 @@ export function bitRangeOf(lengthBytes: number, { code, numbers, flags }: Operat
 }
 
 /** Flags: {@link BitFlag}. Returns the number of set bits. */
-export const countBits: Execute = (space, operation) => {
-  if (!space.lookUp(operation.keys[0]!)) return 0;
-  if (space.isOpaque) return wrongType;
+export const countBits: Execute = (keyspace, operation) => {
+  if (!keyspace.lookUp(operation.keys[0]!)) return 0;
+  if (keyspace.isOpaque) return wrongType;
   const from = operation.numbers[At.countBits.first]!;
   const to = operation.numbers[At.countBits.last]!;
-  const [first, end] = bitRangeOf(space.valueBytes, operation);
+  const [first, end] = bitRangeOf(keyspace.valueBytes, operation);
   if (first === end || (to < from && from < 0)) return 0;
   if (end - first > 8 * scannedBytesMax) return scanTooLong;
-  const { buffer } = space.part(first >>> 3, (end + 7) >>> 3);
+  const { buffer } = keyspace.part(first >>> 3, (end + 7) >>> 3);
   const before = buffer[0]! >>> (8 - (first & 7));
   const after = buffer.at(-1)! & ((1 << (-end & 7)) - 1);
   return onesIn(buffer) - onesOf(before) - onesOf(after);
@@ -70,15 +70,15 @@ function onesOf(word: number): number {
 }
 
 /** Flags: {@link BitFlag}. Returns the offset of the first matching bit, or -1. */
-export const findBit: Execute = (space, operation) => {
+export const findBit: Execute = (keyspace, operation) => {
   const bit = (operation.flags & BitFlag.one) === 0 ? 0 : 1;
-  if (!space.lookUp(operation.keys[0]!)) return bit === 1 ? -1 : 0;
-  if (space.isOpaque) return wrongType;
-  const range = bitRangeOf(space.valueBytes, operation);
+  if (!keyspace.lookUp(operation.keys[0]!)) return bit === 1 ? -1 : 0;
+  if (keyspace.isOpaque) return wrongType;
+  const range = bitRangeOf(keyspace.valueBytes, operation);
   const [first, end] = range;
   for (let from = first; from < end; from += 8 * searchedBytes) {
     if (from - first >= 8 * scannedBytesMax) return scanTooLong;
-    const offset = search(space, bit, [from, Math.min(from + 8 * searchedBytes, end)]);
+    const offset = search(keyspace, bit, [from, Math.min(from + 8 * searchedBytes, end)]);
     if (offset >= 0) return offset;
   }
   return notFound(range, operation);
@@ -89,9 +89,9 @@ export function notFound([first, end]: BitRange, { flags }: Operation): number {
   return first < end && (flags & (BitFlag.one | BitFlag.hasEnd)) === 0 ? end : -1;
 }
 
-function search(space: Keyspace, bit: number, [first, end]: BitRange): number {
+function search(keyspace: Keyspace, bit: number, [first, end]: BitRange): number {
   const base = first >>> 3;
-  const { buffer } = space.part(base, (end + 7) >>> 3);
+  const { buffer } = keyspace.part(base, (end + 7) >>> 3);
   const { length } = buffer;
   const other = bit === 1 ? 0 : 0xff;
   // Long stretches without the bit are skipped by a native comparison.

@@ -40,9 +40,9 @@ export class Union {
 }
 
 /** Returns 1 if the sketch is new or has changed, else 0. */
-export const sketchAdd: Execute = (space, { keys, values }) => {
+export const sketchAdd: Execute = (keyspace, { keys, values }) => {
   const updates = values[At.sketchAdd.updates]!.buffer;
-  const before = sketchUnder(space, keys[0]!);
+  const before = sketchUnder(keyspace, keys[0]!);
   if (before !== undefined && "failure" in before) return before;
   if (before !== undefined && updates.length === 0) return 0;
   let after: Buffer | undefined;
@@ -53,13 +53,13 @@ export const sketchAdd: Execute = (space, { keys, values }) => {
     if (applyUpdates(union.registers, updates) || before === undefined) after = union.encode(before);
   }
   if (after === undefined) return 0;
-  store(space, keys[0]!, before, after);
+  store(keyspace, keys[0]!, before, after);
   return 1;
 };
 
 /** The cardinality. It is cached in the sketch, as in Redis, so that both hold the same bytes. */
-export const sketchCount: Execute = (space, { keys }) => {
-  const sketch = sketchUnder(space, keys[0]!);
+export const sketchCount: Execute = (keyspace, { keys }) => {
+  const sketch = sketchUnder(keyspace, keys[0]!);
   if (sketch === undefined) return 0;
   if ("failure" in sketch) return sketch;
   const cached = cachedCardinality(sketch);
@@ -70,31 +70,31 @@ export const sketchCount: Execute = (space, { keys }) => {
   const bytes = Buffer.allocUnsafe(headerBytes - cardinalityAt);
   bytes.writeBigInt64LE(cardinality);
   // Caching the cardinality sends no keyspace notification.
-  space.by = undefined;
-  space.patch(keys[0]!, cardinalityAt, bytes.length, spanOf(bytes));
+  keyspace.by = undefined;
+  keyspace.patch(keys[0]!, cardinalityAt, bytes.length, spanOf(bytes));
   return cardinality;
 };
 
 /** The union of all keys, as a sketch. */
-export const sketchUnion: Execute = (space, { keys }) => {
-  const union = unionOf(space, keys);
+export const sketchUnion: Execute = (keyspace, { keys }) => {
+  const union = unionOf(keyspace, keys);
   return union instanceof Union ? spanOf(union.encode()) : union;
 };
 
 /** Stores the union of all keys and the given sketches at the first key. Returns OK. */
-export const sketchMerge: Execute = (space, { keys, values }) => {
-  const union = unionOf(space, keys);
+export const sketchMerge: Execute = (keyspace, { keys, values }) => {
+  const union = unionOf(keyspace, keys);
   if (!(union instanceof Union)) return union;
   for (const { buffer } of values) union.add(buffer);
-  const before = space.peek(keys[0]!)?.stored;
-  store(space, keys[0]!, before, union.encode(before));
+  const before = keyspace.peek(keys[0]!)?.stored;
+  store(keyspace, keys[0]!, before, union.encode(before));
   return ok;
 };
 
-function unionOf(space: Keyspace, keys: readonly Key[]): Union | Failure {
+function unionOf(keyspace: Keyspace, keys: readonly Key[]): Union | Failure {
   const union = new Union();
   for (const key of keys) {
-    const sketch = sketchUnder(space, key);
+    const sketch = sketchUnder(keyspace, key);
     if (sketch === undefined) continue;
     if ("failure" in sketch) return sketch;
     if (!union.add(sketch)) return corrupt;
@@ -106,17 +106,17 @@ function unionOf(space: Keyspace, keys: readonly Key[]): Union | Failure {
  * The sketch at the key, valid until the next change; undefined if there is none. An overlong value is read
  * only far enough to show that it is corrupt.
  */
-function sketchUnder(space: Keyspace, key: Key): Buffer | Failure | undefined {
-  if (!space.lookUp(key)) return undefined;
-  if (space.isOpaque) return wrongType;
-  const { buffer } = space.part(0, Math.min(space.valueBytes, sketchBytesMax + 1));
+function sketchUnder(keyspace: Keyspace, key: Key): Buffer | Failure | undefined {
+  if (!keyspace.lookUp(key)) return undefined;
+  if (keyspace.isOpaque) return wrongType;
+  const { buffer } = keyspace.part(0, Math.min(keyspace.valueBytes, sketchBytesMax + 1));
   return isSketch(buffer) ? buffer : notASketch;
 }
 
 /** Replicates only the header and the range of registers that differs. */
-function store(space: Keyspace, key: Key, before: Buffer | undefined, after: Buffer): void {
+function store(keyspace: Keyspace, key: Key, before: Buffer | undefined, after: Buffer): void {
   if (before === undefined) {
-    space.set(key, spanOf(after), 0);
+    keyspace.set(key, spanOf(after), 0);
     return;
   }
   const shorter = Math.min(before.length, after.length);
@@ -124,7 +124,7 @@ function store(space: Keyspace, key: Key, before: Buffer | undefined, after: Buf
   while (place < shorter && before[place] === after[place]) place++;
   while (place + rest < shorter && before[before.length - 1 - rest] === after[after.length - 1 - rest])
     rest++;
-  space.patchEach(key, [
+  keyspace.patchEach(key, [
     { place: 0, removed: headerBytes, bytes: after.subarray(0, headerBytes) },
     { place, removed: before.length - rest - place, bytes: after.subarray(place, after.length - rest) },
   ]);

@@ -21,23 +21,23 @@ export function bytesOf(text: string): Span {
 
 /** One key of a script call. Methods throw a {@link ScriptError} with the message of the equivalent Redis command. */
 export class ScriptKey {
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   readonly #key: Key;
   readonly #index: number;
 
-  constructor(space: Keyspace, key: Key, index: number) {
-    this.#space = space;
+  constructor(keyspace: Keyspace, key: Key, index: number) {
+    this.#keyspace = keyspace;
     this.#key = key;
     this.#index = index;
   }
 
   exists(): boolean {
-    return this.#space.lookUp(this.#key);
+    return this.#keyspace.lookUp(this.#key);
   }
 
   get(): string | undefined {
-    const value = this.#space.read(this.#key);
-    if (this.#space.type !== Type.string) throw this.error("read", wrongType.failure);
+    const value = this.#keyspace.read(this.#key);
+    if (this.#keyspace.type !== Type.string) throw this.error("read", wrongType.failure);
     return value?.latin1;
   }
 
@@ -55,19 +55,20 @@ export class ScriptKey {
 
   /** Remaining milliseconds; -1 if the key has no TTL, -2 if it does not exist. */
   pttl(): number {
-    const entry = this.#space.peek(this.#key);
+    const entry = this.#keyspace.peek(this.#key);
     if (entry === undefined) return -2;
-    return entry.expiresAtMs === 0 ? -1 : entry.expiresAtMs - this.#space.nowMs;
+    return entry.expiresAtMs === 0 ? -1 : entry.expiresAtMs - this.#keyspace.nowMs;
   }
 
   set(value: string, ttl?: Integer, unitMs = 1): void {
-    this.#space.set(this.#key, bytesOf(value), ttl === undefined ? 0 : this.#expiryOf("set", ttl, unitMs));
+    this.#keyspace.set(this.#key, bytesOf(value), ttl === undefined ? 0 : this.#expiryOf("set", ttl, unitMs));
   }
 
   /** Validates the TTL even if the key exists, as SET NX does. */
   setIfAbsent(value: string, ttl: Integer, unitMs = 1): void {
     const expiresAtMs = this.#expiryOf("set", ttl, unitMs);
-    if (this.#space.peek(this.#key) === undefined) this.#space.set(this.#key, bytesOf(value), expiresAtMs);
+    if (this.#keyspace.peek(this.#key) === undefined)
+      this.#keyspace.set(this.#key, bytesOf(value), expiresAtMs);
   }
 
   increment(amount: Integer): number {
@@ -76,12 +77,12 @@ export class ScriptKey {
 
   /** A TTL of zero or less deletes the key. */
   expire(ttl: Integer, unitMs = 1): void {
-    this.#space.touch(this.#key, this.#expiryOf("expire", ttl, unitMs));
+    this.#keyspace.touch(this.#key, this.#expiryOf("expire", ttl, unitMs));
   }
 
   /** Returns the number of keys deleted. */
   delete(): number {
-    return Number(this.#space.delete(this.#key));
+    return Number(this.#keyspace.delete(this.#key));
   }
 
   renameTo(target: ScriptKey): void {
@@ -93,7 +94,7 @@ export class ScriptKey {
   }
 
   #run(access: Access, execute: Execute, request: Operation): Result {
-    const result = execute(this.#space, request);
+    const result = execute(this.#keyspace, request);
     if (isFailure(result)) throw this.error(access, result.failure);
     return result;
   }
@@ -109,7 +110,7 @@ export class ScriptKey {
   }
 
   #expiryOf(command: "set" | "expire", ttl: Integer, unitMs: number): number {
-    const { nowMs } = this.#space;
+    const { nowMs } = this.#keyspace;
     const ttlMs = this.#integerOf(command, ttl) * BigInt(unitMs);
     if ((command === "set" && ttlMs <= 0n) || ttlMs > integerMax - BigInt(Math.ceil(nowMs))) {
       throw this.error(command, `ERR invalid expire time in '${command}' command`);

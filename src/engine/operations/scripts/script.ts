@@ -48,8 +48,8 @@ export class NativeCall {
   readonly #args: readonly string[];
   readonly #positions: NativeScript["args"];
 
-  constructor(script: NativeScript, space: Keyspace, keys: readonly Key[], args: readonly string[]) {
-    this.keys = keys.map((key, index) => new ScriptKey(space, key, index));
+  constructor(script: NativeScript, keyspace: Keyspace, keys: readonly Key[], args: readonly string[]) {
+    this.keys = keys.map((key, index) => new ScriptKey(keyspace, key, index));
     this.#args = args;
     this.#positions = script.args;
   }

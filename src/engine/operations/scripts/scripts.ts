@@ -38,13 +38,13 @@ function lineOf({ lines, secondKeyLines }: NativeScript, { access, keyIndex }: S
 }
 
 /** Runs a native script. */
-export const script: Execute = (space, { keys, values }) => {
+export const script: Execute = (keyspace, { keys, values }) => {
   const sha = values[At.script.sha]!.latin1;
   const args = values.slice(At.script.args).map(({ latin1 }) => latin1);
   const native = nativeScripts.get(sha);
   if (native === undefined) return { failure: "NOSCRIPT No matching script. Please use EVAL." };
   try {
-    return native.run(new NativeCall(native, space, keys, args));
+    return native.run(new NativeCall(native, keyspace, keys, args));
   } catch (error) {
     if (!(error instanceof ScriptError)) throw error;
     const location = `user_script:${lineOf(native, error)}`;
@@ -55,5 +55,7 @@ export const script: Execute = (space, { keys, values }) => {
 };
 
 /** Any other script. The limit failure makes the client's node run it instead. */
-export const evaluate: Execute = (space, operation) =>
-  space.host?.scripts?.run(space, operation) ?? { failure: `${limitPrefix}the key's owner does not run Lua` };
+export const evaluate: Execute = (keyspace, operation) =>
+  keyspace.host?.scripts?.run(keyspace, operation) ?? {
+    failure: `${limitPrefix}the key's owner does not run Lua`,
+  };

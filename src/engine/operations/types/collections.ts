@@ -32,22 +32,22 @@ const noNames: readonly Span[] = [];
  * For a hash with field expiry (`Keyspace.isTimed`), fields other than `names` may be left out.
  */
 export function collectionOf(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   type: number,
   names: readonly Span[] = noNames,
 ): Span | undefined {
-  const value = space.read(key);
+  const value = keyspace.read(key);
   if (value === null) return nothing;
-  if (space.type !== type) return undefined;
-  if (!space.isTimed || names.length === 0) return value;
-  return liveFieldsOf(new TimedEntry(space, key).with(names), space.nowMs);
+  if (keyspace.type !== type) return undefined;
+  if (!keyspace.isTimed || names.length === 0) return value;
+  return liveFieldsOf(new TimedEntry(keyspace, key).with(names), keyspace.nowMs);
 }
 
 /** Like {@link collectionOf}, but for a large collection returns the fragment that would hold `name`. */
-export function collectionWith(space: Keyspace, key: Key, type: number, name: Span): Span | undefined {
-  const found = collectionOf(space, key, type, [name]);
-  return found !== undefined && space.isLarge ? Large.of(space, key, type, found).with(name) : found;
+export function collectionWith(keyspace: Keyspace, key: Key, type: number, name: Span): Span | undefined {
+  const found = collectionOf(keyspace, key, type, [name]);
+  return found !== undefined && keyspace.isLarge ? Large.of(keyspace, key, type, found).with(name) : found;
 }
 
 /**
@@ -55,7 +55,7 @@ export function collectionWith(space: Keyspace, key: Key, type: number, name: Sp
  * past deletes the key.
  */
 export function storeCollection(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   type: number,
   members: Span,
@@ -65,9 +65,9 @@ export function storeCollection(
   const refusal =
     type === Type.list && members.length <= valueSizeBytesMax ? undefined : storeRefusal(type, members);
   if (refusal !== undefined) return refusal;
-  if (endsAtMs !== 0 && endsAtMs <= space.nowMs) space.delete(key);
-  else if (members.length > fragmentation.packedBytesMax) Large.store(space, key, type, members, endsAtMs);
-  else space.setFlagged(key, flagged(type, members.buffer), endsAtMs);
+  if (endsAtMs !== 0 && endsAtMs <= keyspace.nowMs) keyspace.delete(key);
+  else if (members.length > fragmentation.packedBytesMax) Large.store(keyspace, key, type, members, endsAtMs);
+  else keyspace.setFlagged(key, flagged(type, members.buffer), endsAtMs);
   return undefined;
 }
 
@@ -76,7 +76,7 @@ export function storeCollection(
  * it would be too large, returns a failure and changes nothing.
  */
 export function change(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   type: number,
   before: Span,
@@ -86,44 +86,44 @@ export function change(
   // For a fragment, the caller has already checked the size.
   if (key instanceof Fragment) key.grownBytes += lengthAfter - before.length;
   else if (lengthAfter > fragmentation.packedBytesMax) {
-    const entry = space.peek(key);
+    const entry = keyspace.peek(key);
     // A collection that was imported with an extension stays a single entry.
     if ((entry?.extensionBytes ?? 0) === 0) {
       const whole = spanOf(edit.whole);
       const refusal = size > storedBytesMax ? storeRefusal(type, whole) : undefined;
-      if (refusal === undefined) Large.store(space, key, type, whole, entry?.endsAtMs ?? 0);
+      if (refusal === undefined) Large.store(keyspace, key, type, whole, entry?.endsAtMs ?? 0);
       return refusal;
     }
     if (lengthAfter > storedBytesMax && lengthAfter > before.length) return tooLarge;
   }
-  if (lengthAfter === 0) space.delete(key);
-  else if (before.length > 0) space.patch(key, offset, removed, changed.of(bytes, 0, size));
-  else space.setFlagged(key, flagged(type, bytes.subarray(0, size), key instanceof Fragment), 0);
+  if (lengthAfter === 0) keyspace.delete(key);
+  else if (before.length > 0) keyspace.patch(key, offset, removed, changed.of(bytes, 0, size));
+  else keyspace.setFlagged(key, flagged(type, bytes.subarray(0, size), key instanceof Fragment), 0);
   return undefined;
 }
 
 /** Returns all members, packed; empty if the key is missing. */
-export const members: Execute = (space, { keys, flags }) => {
-  const found = collectionOf(space, keys[0]!, flags);
+export const members: Execute = (keyspace, { keys, flags }) => {
+  const found = collectionOf(keyspace, keys[0]!, flags);
   if (found === undefined) return wrongType;
-  if (space.isTimed) return liveFieldsOf(new TimedEntry(space, keys[0]!).whole(), space.nowMs);
-  return wholeOf(space, keys[0]!, flags, found);
+  if (keyspace.isTimed) return liveFieldsOf(new TimedEntry(keyspace, keys[0]!).whole(), keyspace.nowMs);
+  return wholeOf(keyspace, keys[0]!, flags, found);
 };
 
-export const countMembers: Execute = (space, { keys, flags }) => {
-  const found = collectionOf(space, keys[0]!, flags);
+export const countMembers: Execute = (keyspace, { keys, flags }) => {
+  const found = collectionOf(keyspace, keys[0]!, flags);
   if (found === undefined) return wrongType;
-  if (space.isTimed) return new TimedEntry(space, keys[0]!).count;
-  return space.isLarge ? Large.of(space, keys[0]!, flags, found).head.count : countOf(flags, found);
+  if (keyspace.isTimed) return new TimedEntry(keyspace, keys[0]!).count;
+  return keyspace.isLarge ? Large.of(keyspace, keys[0]!, flags, found).head.count : countOf(flags, found);
 };
 
 /** Returns 1 for each name that is a member, else 0. */
-export const hasMembers: Execute = (space, operation) => {
+export const hasMembers: Execute = (keyspace, operation) => {
   const { keys, values, flags } = operation;
-  const found = collectionOf(space, keys[0]!, flags, values);
+  const found = collectionOf(keyspace, keys[0]!, flags, values);
   if (found === undefined) return wrongType;
-  if (space.isLarge) return readEach(Large.of(space, keys[0]!, flags, found), hasMembers, operation);
-  const names = new Names(values, space.store.seed);
+  if (keyspace.isLarge) return readEach(Large.of(keyspace, keys[0]!, flags, found), hasMembers, operation);
+  const names = new Names(values, keyspace.store.seed);
   const results = values.map(() => 0);
   const all = new PackedCursor(flags, found);
   for (let left = names.count; left > 0; left--) {
@@ -135,25 +135,25 @@ export const hasMembers: Execute = (space, operation) => {
 };
 
 /** Returns the number of members removed. */
-export const removeMembers: Execute = (space, operation) => {
+export const removeMembers: Execute = (keyspace, operation) => {
   const { keys, values, flags } = operation;
-  const found = collectionOf(space, keys[0]!, flags);
+  const found = collectionOf(keyspace, keys[0]!, flags);
   if (found === undefined) return wrongType;
-  if (space.isLarge) {
+  if (keyspace.isLarge) {
     if (values.length > touchedMax) return tooMany;
     const remove = (fragment: Key, names: readonly Span[]): Result =>
-      removeMembers(space, { ...operation, keys: [fragment], values: names });
-    const large = Large.of(space, keys[0]!, flags, found);
+      removeMembers(keyspace, { ...operation, keys: [fragment], values: names });
+    const large = Large.of(keyspace, keys[0]!, flags, found);
     if (flags === Type.sortedSet) large.removeRanks(values);
     return changeEach(large, values, 1, -1, remove);
   }
-  const names = new Names(values, space.store.seed);
+  const names = new Names(values, keyspace.store.seed);
   const { count } = names;
-  if (space.isTimed) return count - removeTimed(space, keys[0]!, names, values);
+  if (keyspace.isTimed) return count - removeTimed(keyspace, keys[0]!, names, values);
   const all = new PackedCursor(flags, found);
   edit.of(found);
   let left = count;
   for (; left > 0 && names.next(all) >= 0; left--) edit.replace(all.from, all.end);
-  if (!edit.isEmpty) change(space, keys[0]!, flags, found, edit);
+  if (!edit.isEmpty) change(keyspace, keys[0]!, flags, found, edit);
   return count - left;
 };

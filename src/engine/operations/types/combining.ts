@@ -25,12 +25,14 @@ export const aggregateFlag = 4;
 const probeRatio = 8;
 
 /** Returns the packed members of the result. */
-export const combineSets: Execute = (space, operation) => combinedOf(space, operation, operation.keys);
+export const combineSets: Execute = (keyspace, operation) => combinedOf(keyspace, operation, operation.keys);
 
 /** Like {@link combineSets}, but overwrites the first key with the result. Returns its member count. */
-export const storeCombined: Execute = (space, operation) => {
-  const result = combinedOf(space, operation, operation.keys.slice(1));
-  return result instanceof Span ? storeMembers(space, operation.keys[0]!, typeOf(operation), result) : result;
+export const storeCombined: Execute = (keyspace, operation) => {
+  const result = combinedOf(keyspace, operation, operation.keys.slice(1));
+  return result instanceof Span
+    ? storeMembers(keyspace, operation.keys[0]!, typeOf(operation), result)
+    : result;
 };
 
 /** The keyspace notification of {@link storeCombined}. */
@@ -47,14 +49,14 @@ interface Operand extends Combined {
   readonly large: Large | undefined;
 }
 
-function combinedOf(space: Keyspace, { flags, numbers }: Operation, keys: readonly Key[]): Span | Failure {
+function combinedOf(keyspace: Keyspace, { flags, numbers }: Operation, keys: readonly Key[]): Span | Failure {
   const operands: Operand[] = [];
   let packedBytes = 0;
   for (const [i, key] of keys.entries()) {
-    const found = space.read(key);
-    const type = found === null ? Type.set : space.type;
+    const found = keyspace.read(key);
+    const type = found === null ? Type.set : keyspace.type;
     if (type !== Type.set && !(type === Type.sortedSet && flags >= aggregateFlag)) return wrongType;
-    const large = found !== null && space.isLarge ? Large.of(space, key, type, found) : undefined;
+    const large = found !== null && keyspace.isLarge ? Large.of(keyspace, key, type, found) : undefined;
     // The next lookup reuses the span.
     const members = found === null ? new Span() : new Span().of(found.bytes, found.from, found.to);
     packedBytes += members.length;
@@ -67,7 +69,7 @@ function combinedOf(space: Keyspace, { flags, numbers }: Operation, keys: readon
   if (inputs === undefined) return tooMany;
   const aggregate =
     flags < aggregateFlag ? undefined : ((Math.floor(flags / aggregateFlag) - 1) as Aggregate);
-  return spanOf(combine(kind, inputs, space.store.seed, aggregate));
+  return spanOf(combine(kind, inputs, keyspace.store.seed, aggregate));
 }
 
 /**
@@ -102,18 +104,18 @@ function probe(large: Large, type: number, wanted: Span): Span {
   const found: Uint8Array[] = [];
   large.each(names, 1, (_fragment, some) => {
     const near = new PackedCursor(large.type, large.with(some[0]!));
-    const sought = new Names(some, large.space.store.seed);
+    const sought = new Names(some, large.keyspace.store.seed);
     while (sought.next(near) >= 0) found.push(near.bytes.subarray(near.from, near.end));
   });
   return spanOf(Buffer.concat(found));
 }
 
 /** Replaces the key's value with these members, and returns their count. */
-export function storeMembers(space: Keyspace, key: Key, type: Type, members: Span): Result {
+export function storeMembers(keyspace: Keyspace, key: Key, type: Type, members: Span): Result {
   if (members.length === 0) {
-    space.delete(key);
+    keyspace.delete(key);
     return 0;
   }
   const count = countOf(type, members);
-  return storeCollection(space, key, type, members) ?? count;
+  return storeCollection(keyspace, key, type, members) ?? count;
 }

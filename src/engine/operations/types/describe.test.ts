@@ -17,11 +17,11 @@ const stores = testStores();
 
 /** Stores the entries, and returns a function that executes operations a second later. */
 function withEntries(entries: Readonly<Record<string, Put>>): (request: Operation) => Result {
-  const space = new Keyspace(stores.create(), 1);
+  const keyspace = new Keyspace(stores.create(), 1);
   let lsn = 0;
   const run = (request: Operation, nowMs: number): Result => {
-    space.begin(nowMs, ++lsn, false);
-    return detached(execute(space, request));
+    keyspace.begin(nowMs, ++lsn, false);
+    return detached(execute(keyspace, request));
   };
   for (const [key, put] of Object.entries(entries))
     run(putOf(Buffer.from(key), Buffer.from("v"), put), 1_000);

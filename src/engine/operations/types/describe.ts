@@ -33,18 +33,18 @@ export type Description = readonly [
 const damaged: Failure = { failure: "The value is damaged: it cannot be decompressed." };
 
 /** Returns a {@link Description} or null. */
-export const describe: Execute = (space, { keys, numbers }) => {
+export const describe: Execute = (keyspace, { keys, numbers }) => {
   const valueBytes = numbers[At.describe.valueBytes]!;
   const states = numbers[At.describe.states];
-  const entry = space.peekAny(keys[0]!);
+  const entry = keyspace.peekAny(keys[0]!);
   if (entry === undefined || (stateOf(entry) & (states ?? State.fresh)) === 0) return null;
   const { plainBytes, tags } = entry.extension;
   const start = startOf(entry, entry.type === Type.string ? valueBytes : 0);
   if (start === undefined) return damaged;
   const description = [
     entry.type,
-    headUnder(space.store, keys[0]!)?.sizeBytes ?? (plainBytes || entry.storedBytes),
-    ttlMsAt(entry.isStale ? entry.endsAtMs : entry.expiresAtMs, space.nowMs),
+    headUnder(keyspace.store, keys[0]!)?.sizeBytes ?? (plainBytes || entry.storedBytes),
+    ttlMsAt(entry.isStale ? entry.endsAtMs : entry.expiresAtMs, keyspace.nowMs),
     tags.map((tag) => spanOf(tag)),
     spanOf(start),
   ] satisfies Description;

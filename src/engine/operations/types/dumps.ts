@@ -38,43 +38,43 @@ const isBusy: Failure = { failure: "BUSYKEY Target key name already exists." };
 export const restoredMembersMax = 65_536;
 
 /** Returns the payload, or null if the key is missing. */
-export const dump: Execute = (space, { keys }) => {
-  const found = space.read(keys[0]!);
+export const dump: Execute = (keyspace, { keys }) => {
+  const found = keyspace.read(keys[0]!);
   if (found === null) return null;
   // The expiry of the key isn't part of its value.
-  const value = space.isTimed
-    ? withKeyExpiry(new TimedEntry(space, keys[0]!).whole(), 0, space.nowMs).value
-    : wholeOf(space, keys[0]!, space.type, found);
+  const value = keyspace.isTimed
+    ? withKeyExpiry(new TimedEntry(keyspace, keys[0]!).whole(), 0, keyspace.nowMs).value
+    : wholeOf(keyspace, keys[0]!, keyspace.type, found);
   if (!(value instanceof Span)) return value;
   const bytes = Buffer.allocUnsafe(headerBytes + value.length);
   bytes[checksumBytes] = version;
-  bytes[checksumBytes + 1] = space.isTimed ? timedHash : space.type;
+  bytes[checksumBytes + 1] = keyspace.isTimed ? timedHash : keyspace.type;
   bytes.set(value.buffer, headerBytes);
   bytes.writeUInt32BE(crc32(bytes.subarray(checksumBytes)), 0);
   return spanOf(bytes);
 };
 
 /** Stores a payload from {@link dump}. Flags: {@link replaces}. Returns OK. */
-export const restore: Execute = (space, { keys, values, numbers, flags }) => {
+export const restore: Execute = (keyspace, { keys, values, numbers, flags }) => {
   const [key] = keys as readonly [(typeof keys)[0]];
-  if (flags !== replaces && space.peek(key) !== undefined) return isBusy;
+  if (flags !== replaces && keyspace.peek(key) !== undefined) return isBusy;
   const bytes = values[At.restore.payload]!.buffer;
   if (bytes.length < headerBytes || bytes[checksumBytes] !== version) return wrongPayload;
   if (crc32(bytes.subarray(checksumBytes)) !== bytes.readUInt32BE(0)) return wrongPayload;
   const { type, body } = contentOf(values[At.restore.payload]!);
-  const expiresAtMs = expiryAt(numbers[At.restore.expiry]!, space.nowMs);
+  const expiresAtMs = expiryAt(numbers[At.restore.expiry]!, keyspace.nowMs);
   if (type === Type.string) {
-    space.set(key, body, expiresAtMs);
+    keyspace.set(key, body, expiresAtMs);
     return ok;
   }
   if (body.length > storedBytesMax) return tooLarge;
-  const isRight = isWellFormed(space, type, body);
+  const isRight = isWellFormed(keyspace, type, body);
   if (isRight === "too many") return tooLarge;
   if (!isRight) return wrongFormat;
   if (type !== timedHash) {
-    return storeCollection(space, key, type, body, expiresAtMs) ?? ok;
+    return storeCollection(keyspace, key, type, body, expiresAtMs) ?? ok;
   }
-  return storeHash(space, key, withKeyExpiry(body, expiresAtMs, space.nowMs)) ?? ok;
+  return storeHash(keyspace, key, withKeyExpiry(body, expiresAtMs, keyspace.nowMs)) ?? ok;
 };
 
 export function contentOf({ buffer }: Span): { readonly type: number; readonly body: Span } {
@@ -100,7 +100,7 @@ export function isDumpOfString({ buffer }: Span): boolean {
 }
 
 /** Whether the members are valid for the type: not truncated, unique except in a list, and ordered in a sorted set. */
-function isWellFormed(space: Keyspace, type: number, body: Span): boolean | "too many" {
+function isWellFormed(keyspace: Keyspace, type: number, body: Span): boolean | "too many" {
   const isHash = type === Type.hash || type === timedHash;
   if (!isHash && type !== Type.set && type !== Type.sortedSet && type !== Type.list) return false;
   if (type === timedHash && body.length < timeBytes) return false;
@@ -119,5 +119,5 @@ function isWellFormed(space: Keyspace, type: number, body: Span): boolean | "too
     throw error;
   }
   if (names.length === 0 || type === Type.list) return names.length > 0;
-  return new Names(names, space.store.seed).count === names.length;
+  return new Names(names, keyspace.store.seed).count === names.length;
 }

@@ -16,13 +16,13 @@ import { replaces } from "./keys.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 const owner = testStores();
-let space: Keyspace;
+let keyspace: Keyspace;
 let replica: Partition;
 let nowMs = 0;
 let lsn = 0;
 
 beforeEach(() => {
-  space = new Keyspace(owner.create(), 7);
+  keyspace = new Keyspace(owner.create(), 7);
   replica = { store: owner.create() } as Partition;
   nowMs = 1_000_000;
   lsn = 0;
@@ -30,13 +30,13 @@ beforeEach(() => {
 
 /** Executes the operation, replicates its effects, and checks that the replica matches. */
 function run(request: Operation): Result {
-  space.begin(nowMs, lsn + 1, true);
-  const result = detached(execute(space, request));
-  if (space.changes > 0) lsn++;
-  const { effects } = decodeEffects(encodeEffects(Buffer.alloc(0), space.effects));
+  keyspace.begin(nowMs, lsn + 1, true);
+  const result = detached(execute(keyspace, request));
+  if (keyspace.changes > 0) lsn++;
+  const { effects } = decodeEffects(encodeEffects(Buffer.alloc(0), keyspace.effects));
   for (const effect of effects) expect(isApplicable(replica, effect, true)).toBe(true);
   applyEffects(replica, effects, lsn);
-  expect(replica.store.digest()).toBe(space.store.digest());
+  expect(replica.store.digest()).toBe(keyspace.store.digest());
   return result;
 }
 
@@ -51,7 +51,7 @@ const get = (key = "k"): string | undefined => {
 };
 
 test("a version still matches once its text has carried the LSN into the token epoch", () => {
-  space.host = { tokenBase: () => 4e11 };
+  keyspace.host = { tokenBase: () => 4e11 };
   lsn = 12e12;
   const { since, lsn: written } = put("one");
   const carried = { since: since + 2, lsn: written - 10e12 };
@@ -132,11 +132,11 @@ test("reads renew a sliding expiry up to the absolute TTL, without changing the 
   for (const afterMs of [50, 100, 550, 700, 500]) {
     nowMs += afterMs;
     expect(get()).toBe("a");
-    for (const { key, expiresAtMs } of space.used.splice(0)) {
+    for (const { key, expiresAtMs } of keyspace.used.splice(0)) {
       used.push(expiresAtMs - nowMs);
-      space.begin(nowMs, ++lsn, true);
-      space.retime(key, expiresAtMs);
-      applyEffects(replica, space.effects, lsn);
+      keyspace.begin(nowMs, ++lsn, true);
+      keyspace.retime(key, expiresAtMs);
+      applyEffects(replica, keyspace.effects, lsn);
     }
   }
   expect(used).toEqual([900, 900, 600]);

@@ -205,7 +205,7 @@ export function storedOf(result: Result): PutResult {
 }
 
 /** Executes an operation built by {@link putOf}. See {@link Put} for the options. */
-export const put: Execute = (space, { keys, values, numbers, flags }) => {
+export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
   const key = keys[0]!;
   const value = values[At.put.value]!;
   const expected = (flags & PutFlag.ifValue) === 0 ? undefined : values[At.put.expected]!;
@@ -227,22 +227,23 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
     const isNothing = (given & Flag.nothing) !== 0;
     const unconditional = { code: Code.put, keys, values, numbers, flags: flags & ~PutFlag.ofToken };
     const token = { ownershipEpoch: since, id: lsn };
-    return completeLoad(space, key, {
+    return completeLoad(keyspace, key, {
       token,
       basis,
       tags,
       found,
       isNothing,
-      store: () => put(space, unconditional),
+      store: () => put(keyspace, unconditional),
     });
   }
   const condition = flags & conditions;
   if (condition !== 0) {
-    const before = condition === PutFlag.ifVersion ? space.find(key) : entryFor(space, key, given, tags);
-    if (!holds(before, flags, expected, lsn + space.carriedLsns(since)))
-      return [0, before === undefined ? 0 : space.born, before?.writtenAt ?? 0];
+    const before =
+      condition === PutFlag.ifVersion ? keyspace.find(key) : entryFor(keyspace, key, given, tags);
+    if (!holds(before, flags, expected, lsn + keyspace.carriedLsns(since)))
+      return [0, before === undefined ? 0 : keyspace.born, before?.writtenAt ?? 0];
   }
-  const endsAtMs = expiryAt(expiry, space.nowMs);
+  const endsAtMs = expiryAt(expiry, keyspace.nowMs);
   const extension = {
     ...noExtension,
     staleMs,
@@ -253,10 +254,12 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
   };
   if (isLarge(given)) return tooLarge;
   if ((given & Flag.collection) !== 0 && !isTimed(given) && idleMs + staleMs + tags.length === 0) {
-    return storeCollection(space, key, typeOf(given), value, endsAtMs) ?? [1, space.born, space.version];
+    return (
+      storeCollection(keyspace, key, typeOf(given), value, endsAtMs) ?? [1, keyspace.born, keyspace.version]
+    );
   }
   store(
-    space,
+    keyspace,
     key,
     value.buffer,
     storedFlags(given, flags),
@@ -264,12 +267,12 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
     extension,
     (flags & PutFlag.dated) !== 0,
   );
-  return [1, space.born, space.version];
+  return [1, keyspace.born, keyspace.version];
 };
 
 /** The entry that a condition on the key's existence or value refers to. */
-function entryFor(space: Keyspace, key: Key, given: number, tags: readonly Span[]): Entry | undefined {
-  const entry = space.peek(key);
+function entryFor(keyspace: Keyspace, key: Key, given: number, tags: readonly Span[]): Entry | undefined {
+  const entry = keyspace.peek(key);
   if (entry === undefined || (given & givenWithinSchema) === 0) return entry;
   return hasSchema(entry, schemaTagIn(tags.map(({ buffer }) => buffer))) ? entry : undefined;
 }
@@ -288,7 +291,7 @@ function holds(before: Entry | undefined, flags: number, expected: Span | undefi
 }
 
 function store(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Operation["keys"][0],
   value: Buffer,
   flags: number,
@@ -300,22 +303,22 @@ function store(
   if (isTimed(flags)) {
     // A hash with field expiry embeds its key's expiry and has no extension.
     const timed = withKeyExpiry(spanOf(value), lifeEndsAtMs, removedMs).stored();
-    space.setFlagged(key, timed.value, timed.endsAtMs);
+    keyspace.setFlagged(key, timed.value, timed.endsAtMs);
     return;
   }
   if (!isDated && flags === 0 && staleMs === 0 && idleMs === 0 && plainBytes === 0 && tags.length === 0) {
-    space.set(key, spanOf(value), lifeEndsAtMs);
+    keyspace.set(key, spanOf(value), lifeEndsAtMs);
     return;
   }
-  const nowMs = Math.floor(space.nowMs);
+  const nowMs = Math.floor(keyspace.nowMs);
   const extension = {
     ...given,
     storedAtMs: nowMs,
     endsAtMs: idleMs === 0 ? 0 : lifeEndsAtMs,
-    writtenAt: idleMs === 0 ? 0 : space.version,
+    writtenAt: idleMs === 0 ? 0 : keyspace.version,
   };
   const idleEndsAtMs = idleMs === 0 ? lifeEndsAtMs : Math.min(nowMs + idleMs, lifeEndsAtMs || Infinity);
-  space.setFlagged(
+  keyspace.setFlagged(
     key,
     flaggedBytes(flags, extension, value),
     idleEndsAtMs === 0 ? 0 : idleEndsAtMs + staleMs,
@@ -323,7 +326,7 @@ function store(
 }
 
 /** Unlike {@link put}, which starts them anew, it keeps the entry's age and its idle deadline. */
-export const putRecord: Execute = (space, { keys, values, numbers }) => {
+export const putRecord: Execute = (keyspace, { keys, values, numbers }) => {
   const shifted = (atMs: number): number => atMs && atMs + numbers[At.putRecord.shiftMs]!;
   const flags = numbers[At.putRecord.recordFlags]!;
   const record = values[At.putRecord.record]!.buffer;
@@ -332,10 +335,10 @@ export const putRecord: Execute = (space, { keys, values, numbers }) => {
     ...saved,
     storedAtMs: shifted(saved.storedAtMs),
     endsAtMs: shifted(saved.endsAtMs),
-    writtenAt: space.version,
+    writtenAt: keyspace.version,
   };
   const bytes = flaggedBytes(flags, extension, record.subarray(flags & Flag.length));
-  space.setFlagged(keys[0]!, bytes, shifted(numbers[At.putRecord.expiresAtMs]!));
+  keyspace.setFlagged(keys[0]!, bytes, shifted(numbers[At.putRecord.expiresAtMs]!));
   return ok;
 };
 
@@ -402,23 +405,23 @@ export function isExistenceCheck(request: Request): boolean {
  * Returns the entry with all its metadata, or null. Includes stale and negative entries. {@link foundOf}
  * decodes the result.
  */
-export const find: Execute = (space, { keys, flags }) => {
-  const entry = lookUp(space, keys[0]!, flags);
+export const find: Execute = (keyspace, { keys, flags }) => {
+  const entry = lookUp(keyspace, keys[0]!, flags);
   if (entry === undefined) return null;
-  if ((flags & FindFlag.withoutValue) !== 0) return resultOf(space, entry, -1, noBytes);
-  return resultOf(space, isLarge(entry.flags) ? asSingleEntry(space, keys[0]!, entry) : entry);
+  if ((flags & FindFlag.withoutValue) !== 0) return resultOf(keyspace, entry, -1, noBytes);
+  return resultOf(keyspace, isLarge(entry.flags) ? asSingleEntry(keyspace, keys[0]!, entry) : entry);
 };
 
-function lookUp(space: Keyspace, key: Key, flags: number): Entry | undefined {
-  const entry = space.find(key);
-  if ((flags & beforeLoad) !== 0 && entry?.isStale !== false) space.misses--;
+function lookUp(keyspace: Keyspace, key: Key, flags: number): Entry | undefined {
+  const entry = keyspace.find(key);
+  if ((flags & beforeLoad) !== 0 && entry?.isStale !== false) keyspace.misses--;
   return entry;
 }
 
 /** Packs a large collection into a single entry. Returns just the head if it is too large. */
-function asSingleEntry(space: Keyspace, key: Operation["keys"][0], head: Entry): Entry {
+function asSingleEntry(keyspace: Keyspace, key: Operation["keys"][0], head: Entry): Entry {
   const { type, endsAtMs, version } = head;
-  const large = Large.of(space, key, type, spanOf(head.stored));
+  const large = Large.of(keyspace, key, type, spanOf(head.stored));
   if (large.head.sizeBytes > storedBytesMax) return head;
   const value = large.whole().buffer;
   const first = (length: number): Buffer => value.subarray(0, length);
@@ -436,17 +439,17 @@ function asSingleEntry(space: Keyspace, key: Operation["keys"][0], head: Entry):
  * Like {@link find}, for a reader that will keep the result in its near cache. Returns null for stale and
  * negative entries, unless a {@link FindFlag} asks for them. A stale entry may not be cached.
  */
-export const nearFind: Execute = (space, { keys, numbers, flags }) => {
-  const entry = lookUp(space, keys[0]!, flags);
+export const nearFind: Execute = (keyspace, { keys, numbers, flags }) => {
+  const entry = lookUp(keyspace, keys[0]!, flags);
   if (entry === undefined || (isNegative(entry) && (flags & FindFlag.withNegative) === 0)) return null;
-  if (entry.isStale) return (flags & FindFlag.withStale) === 0 ? null : resultOf(space, entry);
+  if (entry.isStale) return (flags & FindFlag.withStale) === 0 ? null : resultOf(keyspace, entry);
   const value = (flags & FindFlag.withoutValue) === 0 ? entry.stored : noBytes;
-  return resultOf(space, entry, space.readers?.register(numbers[At.nearFind.reader]!, keys[0]!), value);
+  return resultOf(keyspace, entry, keyspace.readers?.register(numbers[At.nearFind.reader]!, keys[0]!), value);
 };
 
 /** For `place`, see {@link Found}; -1 means that the entry may not be cached. */
 export function resultOf(
-  space: Keyspace,
+  keyspace: Keyspace,
   entry: Entry,
   place = -1,
   value: Uint8Array = entry.stored,
@@ -457,14 +460,14 @@ export function resultOf(
     spanOf(value),
     (entry.flags & (givenFlags | Flag.exempt)) >>> 0,
     // A stale entry of a backed cache is saved under the version of its write.
-    (isStale && extension.writtenSince) || space.born,
+    (isStale && extension.writtenSince) || keyspace.born,
     writtenAt,
     isStale ? 1 : 0,
-    isStale && endsAtMs === 0 ? staleMs : ttlMsAt(isStale ? endsAtMs : expiresAtMs, space.nowMs),
-    storedAtMs === 0 ? -1 : Math.max(Math.floor(space.nowMs) - storedAtMs, 0),
+    isStale && endsAtMs === 0 ? staleMs : ttlMsAt(isStale ? endsAtMs : expiresAtMs, keyspace.nowMs),
+    storedAtMs === 0 ? -1 : Math.max(Math.floor(keyspace.nowMs) - storedAtMs, 0),
     plainBytes,
     tags.map((tag) => new Span().of(tag)),
-    ttlMsAt(idleMs === 0 ? expiresAtMs : extension.endsAtMs, space.nowMs),
+    ttlMsAt(idleMs === 0 ? expiresAtMs : extension.endsAtMs, keyspace.nowMs),
     idleMs,
     staleMs,
     ...(place >= 0 ? [place] : writtenUs === 0 ? [] : [null, null, [writtenUs, deletedUs]]),
@@ -529,14 +532,14 @@ export function copyOfFound(found: Found): Found {
  * Expires the entry now. It stays as stale if it has a stale period, and is removed otherwise. Returns 1 if
  * it existed, else 0.
  */
-export const outdate: Execute = (space, { keys }) => {
-  const entry = space.peek(keys[0]!);
-  space.loads.removed(nameOf(keys[0]!));
+export const outdate: Execute = (keyspace, { keys }) => {
+  const entry = keyspace.peek(keys[0]!);
+  keyspace.loads.removed(nameOf(keys[0]!));
   if (entry !== undefined) {
-    space.outdate(keys[0]!);
+    keyspace.outdate(keys[0]!);
     return 1;
   }
   // A cached miss is invisible to `peek`, but would keep answering loads.
-  if (((space.peekAny(keys[0]!)?.flags ?? 0) & Flag.nothing) !== 0) space.remove(keys[0]!);
+  if (((keyspace.peekAny(keys[0]!)?.flags ?? 0) & Flag.nothing) !== 0) keyspace.remove(keys[0]!);
   return 0;
 };

@@ -18,35 +18,40 @@ import type { Execute } from "./strings.ts";
 export const FieldFlag = { ifNone: 1, ifAll: 2, keepExpiry: 4 } as const;
 
 /** Removes the fields and returns the value of each, or null. */
-export const hashGetDelete: Execute = (space, { keys, values }) =>
-  getThen(space, keys[0]!, values, true, (found) => remove(space, keys[0]!, found));
+export const hashGetDelete: Execute = (keyspace, { keys, values }) =>
+  getThen(keyspace, keys[0]!, values, true, (found) => remove(keyspace, keys[0]!, found));
 
 /** Flags: 0 or {@link persists}. Returns the value of each field, or null. */
-export const hashGetExpire: Execute = (space, { keys, values, numbers, flags }) => {
+export const hashGetExpire: Execute = (keyspace, { keys, values, numbers, flags }) => {
   const expiry = numbers[At.hashGetExpire.expiry]!;
-  const isRemoved = flags !== persists && isInPast(space, expiry);
-  return getThen(space, keys[0]!, values, isRemoved, (found) =>
-    isRemoved ? remove(space, keys[0]!, found) : expire(space, keys[0]!, found, expiry, flags),
+  const isRemoved = flags !== persists && isInPast(keyspace, expiry);
+  return getThen(keyspace, keys[0]!, values, isRemoved, (found) =>
+    isRemoved ? remove(keyspace, keys[0]!, found) : expire(keyspace, keys[0]!, found, expiry, flags),
   );
 };
 
 /** Flags: {@link FieldFlag}. Returns 1, or 0 if the condition isn't met. */
-export const hashSetExpire: Execute = (space, { keys, values, numbers, flags }) => {
+export const hashSetExpire: Execute = (keyspace, { keys, values, numbers, flags }) => {
   const [key, expiry] = [keys[0]!, numbers[At.hashSetExpire.expiry]!];
   const fields = values.filter((_, i) => i % 2 === 0);
   if ((flags & (FieldFlag.ifNone | FieldFlag.ifAll)) !== 0) {
-    const found = hasMembers(space, operation(Code.hasMembers, [key], { flags: Type.hash, names: fields }));
+    const found = hasMembers(
+      keyspace,
+      operation(Code.hasMembers, [key], { flags: Type.hash, names: fields }),
+    );
     if (isFailure(found)) return found;
     if (!meetsCondition(found as number[], flags)) return 0;
   }
   // A hash can be too large for field TTLs once the fields are set.
-  const savepoint = new Savepoint(space);
+  const savepoint = new Savepoint(keyspace);
   try {
-    space.by = operation(Code.hashSet, [key], { pairs: values });
+    keyspace.by = operation(Code.hashSet, [key], { pairs: values });
     const keepsExpiry = (flags & FieldFlag.keepExpiry) !== 0;
-    let result: Result = setFields(space, key, values, { onlyIfNew: false, keepsExpiry });
+    let result: Result = setFields(keyspace, key, values, { onlyIfNew: false, keepsExpiry });
     if (!isFailure(result) && expiry !== 0)
-      result = isInPast(space, expiry) ? remove(space, key, fields) : expire(space, key, fields, expiry);
+      result = isInPast(keyspace, expiry)
+        ? remove(keyspace, key, fields)
+        : expire(keyspace, key, fields, expiry);
     if (!isFailure(result)) return 1;
     savepoint.rollBack();
     return result;
@@ -62,16 +67,16 @@ export function meetsCondition(found: readonly number[], flags: number): boolean
 
 /** Reads the fields, then changes those that exist. `isRemoved`: a repeated field is gone the second time. */
 function getThen(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   fields: readonly Span[],
   isRemoved: boolean,
   change: (found: readonly Span[]) => Result,
 ): Result {
-  const names = new Names(fields, space.store.seed);
+  const names = new Names(fields, keyspace.store.seed);
   const firsts = fields.map((_, i) => i).filter((i) => names.last[i]! >= 0);
   const read = hashGetEach(
-    space,
+    keyspace,
     operation(Code.hashGetEach, [key], { fields: firsts.map((i) => fields[i]!) }),
   );
   if (isFailure(read)) return read;
@@ -89,12 +94,12 @@ function isInPast({ nowMs }: Keyspace, expiry: number): boolean {
   return expiryAt(expiry, nowMs) <= nowMs;
 }
 
-function remove(space: Keyspace, key: Key, fields: readonly Span[]): Result {
-  space.by = operation(Code.removeMembers, [key], { flags: Type.hash, names: fields });
-  return removeMembers(space, space.by);
+function remove(keyspace: Keyspace, key: Key, fields: readonly Span[]): Result {
+  keyspace.by = operation(Code.removeMembers, [key], { flags: Type.hash, names: fields });
+  return removeMembers(keyspace, keyspace.by);
 }
 
-function expire(space: Keyspace, key: Key, fields: readonly Span[], expiry: number, flags = 0): Result {
-  space.by = operation(Code.hashExpire, [key], { expiry, flags, fields });
-  return hashExpire(space, space.by);
+function expire(keyspace: Keyspace, key: Key, fields: readonly Span[], expiry: number, flags = 0): Result {
+  keyspace.by = operation(Code.hashExpire, [key], { expiry, flags, fields });
+  return hashExpire(keyspace, keyspace.by);
 }

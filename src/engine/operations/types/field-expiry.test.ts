@@ -298,7 +298,7 @@ test("the size limit of a hash with field expiry ends with its last expiry", () 
 });
 
 test("below feature level 10, a hash never holds removed fields", () => {
-  pair.space.host = { hasLevel10: () => false };
+  pair.keyspace.host = { hasLevel10: () => false };
   fill(1_000, 1);
   const sizeBytes = (): number => pair.owner.valueLength(Buffer.from("k"), pair.nowMs);
   const before = sizeBytes();

@@ -35,31 +35,31 @@ const nothing = new Span();
  * Returns, per field, -2 if it is missing, 0 if a condition wasn't met, 1 if the expiry was set, or 2 if it
  * expired immediately. With {@link persists}: -2 if it is missing, -1 if it had no expiry, else 1.
  */
-export const hashExpire: Execute = (space, operation) => {
+export const hashExpire: Execute = (keyspace, operation) => {
   const { keys, values, numbers, flags } = operation;
-  const value = space.read(keys[0]!);
+  const value = keyspace.read(keys[0]!);
   if (value === null) return values.map(() => noField);
-  if (space.type !== Type.hash) return wrongType;
+  if (keyspace.type !== Type.hash) return wrongType;
   // A hash with field expiry is always a single entry, so a large hash has no expiry to remove.
-  if (space.isLarge && flags === persists && values.length <= touchedMax) {
-    return readEach(Large.of(space, keys[0]!, Type.hash, value), hashExpiry, operation);
+  if (keyspace.isLarge && flags === persists && values.length <= touchedMax) {
+    return readEach(Large.of(keyspace, keys[0]!, Type.hash, value), hashExpiry, operation);
   }
-  const found = wholeOf(space, keys[0]!, Type.hash, value, storedBytesMax);
+  const found = wholeOf(keyspace, keys[0]!, Type.hash, value, storedBytesMax);
   if (!(found instanceof Span)) return tooLarge;
-  const fields = new ChangedFields(space, keys[0]!, found, values);
-  const names = new Names(values, space.store.seed);
+  const fields = new ChangedFields(keyspace, keys[0]!, found, values);
+  const names = new Names(values, keyspace.store.seed);
   const before = expiriesOf(fields, names);
   const after = [...before];
-  const expiresAtMs = flags === persists ? 0 : expiryAt(numbers[At.hashExpire.expiry]!, space.nowMs);
+  const expiresAtMs = flags === persists ? 0 : expiryAt(numbers[At.hashExpire.expiry]!, keyspace.nowMs);
   const results = values.map(({ bytes, from, to }) => {
     const i = names.indexOf(bytes, from, to);
-    const result = resultCodeOf(after[i], expiresAtMs, flags, space.nowMs);
+    const result = resultCodeOf(after[i], expiresAtMs, flags, keyspace.nowMs);
     if (result === done) after[i] = expiresAtMs;
     else if (result === removed) after[i] = undefined;
     return result;
   });
   if (after.every((expiry, i) => expiry === before[i])) {
-    if (results.includes(done)) space.signal(keys[0]!);
+    if (results.includes(done)) keyspace.signal(keys[0]!);
     return results;
   }
   const hash = fields.begin();
@@ -86,34 +86,35 @@ function resultCodeOf(before: number | undefined, expiresAtMs: number, flags: nu
  * Returns, per field, -2 if it is missing, -1 if it has no expiry, else its TTL in milliseconds or, with
  * `asTime`, its expiry time.
  */
-export const hashExpiry: Execute = (space, operation) => {
+export const hashExpiry: Execute = (keyspace, operation) => {
   const { keys, values, flags } = operation;
-  if (flags === nearest) return nearestExpiries(space, operation);
-  const found = space.read(keys[0]!);
+  if (flags === nearest) return nearestExpiries(keyspace, operation);
+  const found = keyspace.read(keys[0]!);
   if (found === null) return values.map(() => noField);
-  if (space.type !== Type.hash) return wrongType;
-  if (space.isLarge) return readEach(Large.of(space, keys[0]!, Type.hash, found), hashExpiry, operation);
-  const names = new Names(values, space.store.seed);
+  if (keyspace.type !== Type.hash) return wrongType;
+  if (keyspace.isLarge)
+    return readEach(Large.of(keyspace, keys[0]!, Type.hash, found), hashExpiry, operation);
+  const names = new Names(values, keyspace.store.seed);
   const expiries = expiriesOf(
-    new Fields(space.isTimed ? new TimedEntry(space, keys[0]!).with(values) : found, space),
+    new Fields(keyspace.isTimed ? new TimedEntry(keyspace, keys[0]!).with(values) : found, keyspace),
     names,
   );
   return values.map(({ bytes, from, to }) => {
     const expiresAtMs = expiries[names.indexOf(bytes, from, to)];
     if (expiresAtMs === undefined) return noField;
     if (expiresAtMs === 0) return noExpiry;
-    return flags === asTime ? expiresAtMs : ttlMsAt(expiresAtMs, space.nowMs);
+    return flags === asTime ? expiresAtMs : ttlMsAt(expiresAtMs, keyspace.nowMs);
   });
 };
 
 /** Returns the milliseconds since a field last expired, and until the next one does; each is -1 if there is none. */
-const nearestExpiries: Execute = (space, { keys }) => {
-  const { access } = space.store;
-  const ref = access.find(space.hash(keys[0]!), keys[0]!, space.nowMs);
+const nearestExpiries: Execute = (keyspace, { keys }) => {
+  const { access } = keyspace.store;
+  const ref = access.find(keyspace.hash(keys[0]!), keys[0]!, keyspace.nowMs);
   if (ref === 0 || !isTimed(access.flagsOf(ref))) return [noExpiry, noExpiry];
-  const { expiredMs, nextMs } = new TimedEntry(space, keys[0]!).index.recount(space.nowMs);
-  const agoMs = expiredMs === removedMs ? Number.POSITIVE_INFINITY : Math.floor(space.nowMs - expiredMs);
-  const leftMs = Math.ceil(nextMs - space.nowMs);
+  const { expiredMs, nextMs } = new TimedEntry(keyspace, keys[0]!).index.recount(keyspace.nowMs);
+  const agoMs = expiredMs === removedMs ? Number.POSITIVE_INFINITY : Math.floor(keyspace.nowMs - expiredMs);
+  const leftMs = Math.ceil(nextMs - keyspace.nowMs);
   return [agoMs, leftMs].map((ms) => (Number.isFinite(ms) ? ms : noExpiry));
 };
 
@@ -153,18 +154,18 @@ class Fields {
 
 /** The fields that a write has to copy into a new hash: all of them or, if the entry can be patched, only those named. */
 class ChangedFields extends Fields {
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   readonly #key: Key;
   readonly #names: readonly Span[];
   readonly #patched: TimedEntry | undefined;
   readonly #beforeBytes: number;
 
   /** `found` is the hash that was looked up last, unless that has field expiry. `values` are the bytes to be stored. */
-  constructor(space: Keyspace, key: Key, found: Span, names: readonly Span[], values?: readonly Span[]) {
-    const timed = space.isTimed ? new TimedEntry(space, key) : undefined;
+  constructor(keyspace: Keyspace, key: Key, found: Span, names: readonly Span[], values?: readonly Span[]) {
+    const timed = keyspace.isTimed ? new TimedEntry(keyspace, key) : undefined;
     const patched = timed?.mayPatch(names, values) ? timed : undefined;
-    super(patched?.with(names) ?? timed?.whole() ?? found, space);
-    this.#space = space;
+    super(patched?.with(names) ?? timed?.whole() ?? found, keyspace);
+    this.#keyspace = keyspace;
     this.#key = key;
     this.#names = names;
     this.#patched = patched;
@@ -173,14 +174,14 @@ class ChangedFields extends Fields {
 
   /** An empty hash with the key's expiry. */
   begin(): TimedHash {
-    return new TimedHash(this.#space.peek(this.#key)!.expiresAtMs);
+    return new TimedHash(this.#keyspace.peek(this.#key)!.expiresAtMs);
   }
 
   /** Stores the hash in place of these fields. Returns a failure if the entry would grow too large. */
   store(hash: TimedHash): Failure | undefined {
     if (this.#patched === undefined) {
       const isTooLarge = hash.hasExpiries && hash.sizeBytes > Math.max(storedBytesMax, this.#beforeBytes);
-      return isTooLarge ? tooLarge : storeHash(this.#space, this.#key, hash, this.#beforeBytes);
+      return isTooLarge ? tooLarge : storeHash(this.#keyspace, this.#key, hash, this.#beforeBytes);
     }
     this.#patched.patch(this.#names, hash);
     return undefined;
@@ -188,7 +189,12 @@ class ChangedFields extends Fields {
 }
 
 /** Stores the whole hash, or deletes it if it is empty. Without field expiry it is an ordinary one, which may be large. */
-export function storeHash(space: Keyspace, key: Key, hash: TimedHash, beforeBytes = 0): Failure | undefined {
+export function storeHash(
+  keyspace: Keyspace,
+  key: Key,
+  hash: TimedHash,
+  beforeBytes = 0,
+): Failure | undefined {
   const { value, endsAtMs } = hash.stored();
   const fields = new Span().of(value, flagsBytes);
   const refusal =
@@ -196,16 +202,16 @@ export function storeHash(space: Keyspace, key: Key, hash: TimedHash, beforeByte
       ? storeRefusal(Type.hash, fields)
       : undefined;
   if (refusal !== undefined) return refusal;
-  if (hash.count === 0 || (endsAtMs !== 0 && endsAtMs <= space.nowMs)) space.delete(key);
+  if (hash.count === 0 || (endsAtMs !== 0 && endsAtMs <= keyspace.nowMs)) keyspace.delete(key);
   else if (hash.hasExpiries || fields.length <= fragmentation.packedBytesMax)
-    space.setFlagged(key, value, endsAtMs);
-  else Large.store(space, key, Type.hash, fields, endsAtMs);
+    keyspace.setFlagged(key, value, endsAtMs);
+  else Large.store(keyspace, key, Type.hash, fields, endsAtMs);
   return undefined;
 }
 
 /** Removes fields from the hash that was looked up last, which must use field expiry. Returns how many were missing. */
-export function removeTimed(space: Keyspace, key: Key, names: Names, values: readonly Span[]): number {
-  const fields = new ChangedFields(space, key, nothing, values);
+export function removeTimed(keyspace: Keyspace, key: Key, names: Names, values: readonly Span[]): number {
+  const fields = new ChangedFields(keyspace, key, nothing, values);
   const hash = fields.begin();
   let left = names.count;
   fields.each((all, expiresAtMs) => {
@@ -224,14 +230,14 @@ export interface SetOptions {
 
 /** Sets fields of a hash with field expiry. `values` holds field-value pairs. Returns the number of new fields. */
 export function setTimed(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   fields: Names,
   values: readonly Span[],
   { onlyIfNew, keepsExpiry }: SetOptions,
 ): number | Failure {
   const names = values.filter((_, i) => i % 2 === 0);
-  const changed = new ChangedFields(space, key, nothing, names, values);
+  const changed = new ChangedFields(keyspace, key, nothing, names, values);
   const hash = changed.begin();
   const { last } = fields;
   let added = fields.count;

@@ -19,26 +19,26 @@ export const onlyIfNewField = 1;
 const edit = new Edit();
 
 /** Returns the number of new fields. */
-export const hashSet: Execute = (space, { keys, values, flags }) =>
-  setFields(space, keys[0]!, values, { onlyIfNew: flags === onlyIfNewField, keepsExpiry: false });
+export const hashSet: Execute = (keyspace, { keys, values, flags }) =>
+  setFields(keyspace, keys[0]!, values, { onlyIfNew: flags === onlyIfNewField, keepsExpiry: false });
 
 export function setFields(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   values: readonly Span[],
   options: SetOptions,
 ): number | Failure {
-  const found = collectionOf(space, key, Type.hash);
+  const found = collectionOf(keyspace, key, Type.hash);
   if (found === undefined) return wrongType;
-  if (space.isLarge) {
-    return changeEach(Large.of(space, key, Type.hash, found), values, 2, 1, (fragment, some) =>
-      setFields(space, fragment, some, options),
+  if (keyspace.isLarge) {
+    return changeEach(Large.of(keyspace, key, Type.hash, found), values, 2, 1, (fragment, some) =>
+      setFields(keyspace, fragment, some, options),
     );
   }
-  if (values.length === 2 && !space.isTimed && !options.onlyIfNew)
-    return setOne(space, key, found, values[0]!, values[1]!);
-  const fields = new Names(values, space.store.seed, 2);
-  if (space.isTimed) return setTimed(space, key, fields, values, options);
+  if (values.length === 2 && !keyspace.isTimed && !options.onlyIfNew)
+    return setOne(keyspace, key, found, values[0]!, values[1]!);
+  const fields = new Names(values, keyspace.store.seed, 2);
+  if (keyspace.isTimed) return setTimed(keyspace, key, fields, values, options);
   const { last } = fields;
   const all = new PackedCursor(Type.hash, found);
   edit.of(found);
@@ -59,30 +59,30 @@ export function setFields(
     edit.putText(fields.at(i));
     edit.putText(values[2 * last[i]! + 1]!);
   }
-  return change(space, key, Type.hash, found, edit) ?? added;
+  return change(keyspace, key, Type.hash, found, edit) ?? added;
 }
 
-function setOne(space: Keyspace, key: Key, found: Span, field: Span, value: Span): number | Failure {
+function setOne(keyspace: Keyspace, key: Key, found: Span, field: Span, value: Span): number | Failure {
   const all = new PackedCursor(Type.hash, found);
   const isThere = all.find(field);
   edit.of(found).replace(isThere ? all.valueAt : found.to, all.end);
   if (!isThere) edit.putText(field);
   edit.putText(value);
-  return change(space, key, Type.hash, found, edit) ?? (isThere ? 0 : 1);
+  return change(keyspace, key, Type.hash, found, edit) ?? (isThere ? 0 : 1);
 }
 
 /** Returns the field's value, or null. */
-export const hashGet: Execute = (space, { keys, values }) =>
-  fieldOf(space, keys[0]!, values[At.hashGet.field]!);
+export const hashGet: Execute = (keyspace, { keys, values }) =>
+  fieldOf(keyspace, keys[0]!, values[At.hashGet.field]!);
 
 /** Returns the length of the field's value in bytes, or null. */
-export const hashLength: Execute = (space, { keys, values }) => {
-  const value = fieldOf(space, keys[0]!, values[At.hashLength.field]!);
+export const hashLength: Execute = (keyspace, { keys, values }) => {
+  const value = fieldOf(keyspace, keys[0]!, values[At.hashLength.field]!);
   return value instanceof Span ? value.length : value;
 };
 
-function fieldOf(space: Keyspace, key: Key, field: Span): Span | Failure | null {
-  const found = collectionWith(space, key, Type.hash, field);
+function fieldOf(keyspace: Keyspace, key: Key, field: Span): Span | Failure | null {
+  const found = collectionWith(keyspace, key, Type.hash, field);
   if (found === undefined) return wrongType;
   const all = new PackedCursor(Type.hash, found);
   // `found` may be a shared span, so the result is valid only until the next lookup.
@@ -90,12 +90,13 @@ function fieldOf(space: Keyspace, key: Key, field: Span): Span | Failure | null 
 }
 
 /** Returns the value of each field, or null. */
-export const hashGetEach: Execute = (space, operation) => {
+export const hashGetEach: Execute = (keyspace, operation) => {
   const { keys, values } = operation;
-  const found = collectionOf(space, keys[0]!, Type.hash, values);
+  const found = collectionOf(keyspace, keys[0]!, Type.hash, values);
   if (found === undefined) return wrongType;
-  if (space.isLarge) return readEach(Large.of(space, keys[0]!, Type.hash, found), hashGetEach, operation);
-  const fields = new Names(values, space.store.seed);
+  if (keyspace.isLarge)
+    return readEach(Large.of(keyspace, keys[0]!, Type.hash, found), hashGetEach, operation);
+  const fields = new Names(values, keyspace.store.seed);
   const results: Result[] = values.map(() => null);
   const all = new PackedCursor(Type.hash, found);
   for (let left = fields.count; left > 0; left--) {
@@ -110,30 +111,30 @@ export const hashGetEach: Execute = (space, operation) => {
 };
 
 /** `delta` is a decimal integer. Returns the sum. */
-export const hashAdd: Execute = (space, { keys, values }) => {
+export const hashAdd: Execute = (keyspace, { keys, values }) => {
   const field = values[At.hashAdd.field]!;
   const delta = values[At.hashAdd.delta]!;
-  const value = fieldOf(space, keys[0]!, field);
+  const value = fieldOf(keyspace, keys[0]!, field);
   if (value !== null && !(value instanceof Span)) return value;
   const small = (value === null ? 0 : smallIntegerOf(value)) + smallIntegerOf(delta);
-  if (!Number.isNaN(small)) return setField(space, keys[0]!, field, String(small)) ?? small;
+  if (!Number.isNaN(small)) return setField(keyspace, keys[0]!, field, String(small)) ?? small;
   const sum = sumOf(value?.buffer, integerOf(delta.buffer)!);
   if (sum === "not-an-integer") return { failure: "ERR hash value is not an integer" };
   if (sum === "out-of-range") return { failure: "ERR increment or decrement would overflow" };
-  return setField(space, keys[0]!, field, `${sum}`) ?? sum;
+  return setField(keyspace, keys[0]!, field, `${sum}`) ?? sum;
 };
 
 /** Like {@link hashAdd}, for floating-point numbers. Returns the sum as a string. */
-export const hashAddFloat: Execute = (space, { keys, values }) => {
+export const hashAddFloat: Execute = (keyspace, { keys, values }) => {
   const field = values[At.hashAddFloat.field]!;
   const delta = values[At.hashAddFloat.delta]!;
-  const value = fieldOf(space, keys[0]!, field);
+  const value = fieldOf(keyspace, keys[0]!, field);
   if (value !== null && !(value instanceof Span)) return value;
   if ((value?.length ?? 0) > decimalBytesMax) return notAFloat;
   const sum = addDecimals(value?.latin1 ?? "0", delta.latin1);
   if (sum === undefined) return notAFloat;
   if (sum === "infinite") return { failure: "ERR increment would produce NaN or Infinity" };
-  return setField(space, keys[0]!, field, sum) ?? spanOf(Buffer.from(sum, "latin1"));
+  return setField(keyspace, keys[0]!, field, sum) ?? spanOf(Buffer.from(sum, "latin1"));
 };
 
 function smallIntegerOf({ bytes, from, to }: Span): number {
@@ -143,8 +144,8 @@ function smallIntegerOf({ bytes, from, to }: Span): number {
 const notAFloat: Failure = { failure: "ERR hash value is not a float" };
 
 /** Returns a failure if the field couldn't be stored. */
-function setField(space: Keyspace, key: Key, field: Span, value: string): Failure | undefined {
-  const result = setFields(space, key, [field, spanOf(Buffer.from(value, "latin1"))], {
+function setField(keyspace: Keyspace, key: Key, field: Span, value: string): Failure | undefined {
+  const result = setFields(keyspace, key, [field, spanOf(Buffer.from(value, "latin1"))], {
     onlyIfNew: false,
     keepsExpiry: true,
   });

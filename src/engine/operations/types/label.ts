@@ -13,9 +13,11 @@ export function labelOf({ keys }: Operation, events?: Events): Operation {
 }
 
 /** Returns the number of changes that the batch has made. */
-export const label: Execute = (space, by) => {
+export const label: Execute = (keyspace, by) => {
   if (by.values.length > 0) {
-    space.effects = space.effects.map((effect) => (isReserved(effect.key) ? effect : { ...effect, by }));
+    keyspace.effects = keyspace.effects.map((effect) =>
+      isReserved(effect.key) ? effect : { ...effect, by },
+    );
   }
-  return space.changes;
+  return keyspace.changes;
 };

@@ -63,28 +63,28 @@ function fragmentsWanted(head: Pick<Head, "count" | "sizeBytes">): number {
 
 export class Large {
   readonly head: Head;
-  readonly space: Keyspace;
+  readonly keyspace: Keyspace;
   readonly #key: Key;
   readonly type: number;
 
   /** `head` is the value stored at the key. */
-  static of(space: Keyspace, key: Key, type: number, head: Span): Large {
-    return new Large(space, key, type, decodeHead(head));
+  static of(keyspace: Keyspace, key: Key, type: number, head: Span): Large {
+    return new Large(keyspace, key, type, decodeHead(head));
   }
 
-  private constructor(space: Keyspace, key: Key, type: number, head: Head) {
-    this.space = space;
+  private constructor(keyspace: Keyspace, key: Key, type: number, head: Head) {
+    this.keyspace = keyspace;
     this.#key = key;
     this.type = type;
     this.head = head;
   }
 
   /** Replaces the key's value with a large collection of these packed members. */
-  static store(space: Keyspace, key: Key, type: number, members: Span, endsAtMs: number): void {
+  static store(keyspace: Keyspace, key: Key, type: number, members: Span, endsAtMs: number): void {
     const sizeBytes = members.length;
     const count = countOf(type, members);
     const head: Head = {
-      id: newId(space.version, space.changes),
+      id: newId(keyspace.version, keyspace.changes),
       count,
       sizeBytes,
       fragments: type === Type.list ? 0 : fragmentsWanted({ count, sizeBytes }),
@@ -92,18 +92,18 @@ export class Large {
       height: 0,
       next: firstNodeNumber,
     };
-    const large = new Large(space, key, type, head);
+    const large = new Large(keyspace, key, type, head);
     // Copy the members first, because they may point into an entry that is about to change.
     const fragmentsWith = head.fragments === 0 ? [] : large.#divided(members);
     const ordered = large.#hasRanks ? spanOf(Buffer.from(members.buffer)) : undefined;
     if (ordered !== undefined) large.ranks.build(ordered);
-    space.setFlagged(key, large.#encoded(), endsAtMs);
-    for (const [number, value] of fragmentsWith) space.setFlagged(fragmentOf(head, number), value, 0);
+    keyspace.setFlagged(key, large.#encoded(), endsAtMs);
+    for (const [number, value] of fragmentsWith) keyspace.setFlagged(fragmentOf(head, number), value, 0);
   }
 
   /** The ordered tree of a sorted set or list. A list stores its elements only here. */
   get ranks(): Ranks {
-    return new Ranks(this.space, this.head, this.type);
+    return new Ranks(this.keyspace, this.head, this.type);
   }
 
   get #hasRanks(): boolean {
@@ -112,7 +112,7 @@ export class Large {
 
   /** The members of the fragment that would hold this name. */
   with({ bytes, from, to }: Span): Span {
-    return this.near(this.space.store.access.hash(bytes, from, to) >>> 0);
+    return this.near(this.keyspace.store.access.hash(bytes, from, to) >>> 0);
   }
 
   /**
@@ -125,8 +125,8 @@ export class Large {
     visit: (fragment: Fragment, values: readonly Span[], indexes: readonly number[]) => void,
   ): void {
     // Internal lookups must not count as hits or misses.
-    const { space } = this;
-    const { hits, misses } = space;
+    const { keyspace } = this;
+    const { hits, misses } = keyspace;
     if (values.length === step) visit(fragmentOf(this.head, this.#numberOf(values[0]!)), values, [0]);
     else {
       const groups = new Map<number, number[]>();
@@ -142,8 +142,8 @@ export class Large {
         visit(fragmentOf(this.head, number), group, indexes);
       }
     }
-    space.hits = hits;
-    space.misses = misses;
+    keyspace.hits = hits;
+    keyspace.misses = misses;
   }
 
   /** Whether every fragment still fits in an entry once these members are stored. For `step`, see {@link each}. */
@@ -153,7 +153,7 @@ export class Large {
     this.each(values, step, ({ number }, some) => {
       let sizeBytes = this.#bytesIn(number) + packedBytesOf(some);
       if (sizeBytes <= valueSizeBytesMax) return;
-      const replaced = new Names(some, this.space.store.seed, step);
+      const replaced = new Names(some, this.keyspace.store.seed, step);
       for (const all = this.#all(number); replaced.next(all) >= 0;) sizeBytes -= all.end - all.from;
       hasRoom &&= sizeBytes <= valueSizeBytesMax;
     });
@@ -162,7 +162,7 @@ export class Large {
 
   /** Removes members of a sorted set from its tree. Call it before removing them from their fragments. */
   removeRanks(values: readonly Span[]): void {
-    const names = new Names(values, this.space.store.seed);
+    const names = new Names(values, this.keyspace.store.seed);
     const going: Scored[] = [];
     for (let i = 0; i < names.length; i++) {
       if (names.last[i]! < 0) continue;
@@ -178,13 +178,13 @@ export class Large {
     head.count += count;
     head.sizeBytes += grownBytes;
     if (head.count === 0) {
-      this.space.delete(this.#key);
+      this.keyspace.delete(this.#key);
       return;
     }
     if (this.type !== Type.list) this.#resize();
     const encoded = encodeHead(head);
     encoded.from += idBytes;
-    this.space.patch(this.#key, idBytes, encoded.length, encoded);
+    this.keyspace.patch(this.#key, idBytes, encoded.length, encoded);
   }
 
   /** All members, packed. Sorted sets and lists are in order. */
@@ -236,15 +236,15 @@ export class Large {
   }
 
   #membersOf(number: number): Buffer {
-    return storedIn(this.space.store, fragmentOf(this.head, number)).buffer;
+    return storedIn(this.keyspace.store, fragmentOf(this.head, number)).buffer;
   }
 
   #numberOf({ bytes, from, to }: Span): number {
-    return numberOf(this.head, this.space.store.access.hash(bytes, from, to) >>> 0);
+    return numberOf(this.head, this.keyspace.store.access.hash(bytes, from, to) >>> 0);
   }
 
   #hashOf({ bytes, nameFrom, nameTo }: PackedCursor): number {
-    return this.space.store.access.hash(bytes, nameFrom, nameTo) >>> 0;
+    return this.keyspace.store.access.hash(bytes, nameFrom, nameTo) >>> 0;
   }
 
   /** Groups members by fragment number, each group in the format of `Keyspace.setFlagged`. */
@@ -282,11 +282,12 @@ export class Large {
     const { head } = this;
     const wanted = fragmentsWanted({ count: head.count, sizeBytes: head.sizeBytes + comingBytes });
     for (let leftBytes = resizedBytesMax; leftBytes > 0;) {
-      const { addedBytes } = this.space;
+      const { addedBytes } = this.keyspace;
       if (head.fragments < wanted) this.#split();
       else if (head.fragments > 4 * wanted && this.#mayJoin()) this.#join();
       else return;
-      if (this.space.addedBytes > addedBytes) leftBytes -= rewriteBytes + this.space.addedBytes - addedBytes;
+      if (this.keyspace.addedBytes > addedBytes)
+        leftBytes -= rewriteBytes + this.keyspace.addedBytes - addedBytes;
     }
   }
 
@@ -297,20 +298,20 @@ export class Large {
   }
 
   #bytesIn(number: number): number {
-    return this.space.store.valueLength(fragmentOf(this.head, number).buffer, this.space.nowMs);
+    return this.keyspace.store.valueLength(fragmentOf(this.head, number).buffer, this.keyspace.nowMs);
   }
 
   #split(): void {
-    const { head, space } = this;
+    const { head, keyspace } = this;
     const to = head.fragments++;
     const from = originOf(to);
     const divided = this.#divided(spanOf(this.#membersOf(from)));
     const moved = divided.get(to);
     if (moved === undefined) return;
     const stays = divided.get(from);
-    if (stays === undefined) space.remove(fragmentOf(head, from));
-    else space.setFlagged(fragmentOf(head, from), stays, 0);
-    space.setFlagged(fragmentOf(head, to), moved, 0);
+    if (stays === undefined) keyspace.remove(fragmentOf(head, from));
+    else keyspace.setFlagged(fragmentOf(head, from), stays, 0);
+    keyspace.setFlagged(fragmentOf(head, to), moved, 0);
   }
 
   #join(): void {
@@ -320,8 +321,8 @@ export class Large {
     const coming = this.#membersOf(from);
     if (coming.length === 0) return;
     const joined = this.#packed([this.#membersOf(to), coming]);
-    this.space.remove(fragmentOf(head, from));
-    this.space.setFlagged(fragmentOf(head, to), joined, 0);
+    this.keyspace.remove(fragmentOf(head, from));
+    this.keyspace.setFlagged(fragmentOf(head, to), joined, 0);
   }
 
   /** A fragment with these members and `moreBytes` of spare room, in the format of `Keyspace.setFlagged`. */
@@ -352,14 +353,14 @@ function packedBytesOf(values: readonly Span[]): number {
 
 /** All members of the collection that was looked up last, or a failure if there are too many. */
 export function wholeOf(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   type: number,
   found: Span,
   bytesMax: number = answerBytesMax,
 ): Span | Failure {
-  if (!space.isLarge) return found;
-  const large = Large.of(space, key, type, found);
+  if (!keyspace.isLarge) return found;
+  const large = Large.of(keyspace, key, type, found);
   const { count, sizeBytes } = large.head;
   return count > answerMembersMax || sizeBytes > bytesMax ? tooMany : large.whole();
 }
@@ -370,7 +371,7 @@ export function readEach(large: Large, execute: Execute, operation: Operation): 
   const results: Result[] = [];
   let failure: Failure | undefined;
   large.each(operation.values, 1, (fragment, values, indexes) => {
-    const found = execute(large.space, { ...operation, keys: [fragment], values });
+    const found = execute(large.keyspace, { ...operation, keys: [fragment], values });
     if (isFailure(found)) failure = found;
     else for (const [i, result] of (found as readonly Result[]).entries()) results[indexes[i]!] = result;
   });
@@ -389,8 +390,8 @@ export function changeEach(
   change: (fragment: Fragment, values: readonly Span[]) => Result,
   finish?: () => void,
 ): number | Failure {
-  const { space, head } = large;
-  const { changes } = space;
+  const { keyspace, head } = large;
+  const { changes } = keyspace;
   const sizeBytes = sign === 1 ? values.reduce((sum, { length }) => sum + length, 0) : 0;
   if (sizeBytes > storedBytesMax && values.length > step) return tooLarge;
   if (values.length > touchedMax * step) return tooMany;
@@ -406,6 +407,6 @@ export function changeEach(
   });
   finish?.();
   // Update the head even if the size is unchanged, because its version is the collection's version.
-  if (space.changes > changes) large.changed(sign * count, grownBytes);
+  if (keyspace.changes > changes) large.changed(sign * count, grownBytes);
   return count;
 }

@@ -177,11 +177,11 @@ test("a large list keeps its elements when copied, dumped and restored, or renam
 });
 
 test("a list keeps working when its fragment numbers wrap around", () => {
-  const space = new Keyspace(pair.owner);
-  space.begin(0, 1, false);
+  const keyspace = new Keyspace(pair.owner);
+  keyspace.begin(0, 1, false);
   const next = 2 ** 32 - 2;
   const head = { id: newId(1, 0), count: 0, sizeBytes: 0, fragments: 0, root: 0, height: 0, next };
-  const ranks = new Ranks(space, head, Type.list);
+  const ranks = new Ranks(keyspace, head, Type.list);
   const text = "a member of some length".repeat(5);
   const packed = spanOf(Buffer.concat([Buffer.of(text.length), bytes(text)]));
   ranks.build(packed);

@@ -46,22 +46,22 @@ const nothing = new Span();
 /** A view of the list at a key, valid until the next lookup or change. */
 class List {
   readonly count: number;
-  readonly #space: Keyspace;
+  readonly #keyspace: Keyspace;
   readonly #key: Key;
   readonly #found: Span;
   readonly #large: Large | undefined;
 
   /** Returns an empty list if the key is missing, and undefined if it has another type. */
-  static under(space: Keyspace, key: Key): List | undefined {
-    const found = collectionOf(space, key, Type.list);
-    return found && new List(space, key, found);
+  static under(keyspace: Keyspace, key: Key): List | undefined {
+    const found = collectionOf(keyspace, key, Type.list);
+    return found && new List(keyspace, key, found);
   }
 
-  private constructor(space: Keyspace, key: Key, found: Span) {
-    this.#space = space;
+  private constructor(keyspace: Keyspace, key: Key, found: Span) {
+    this.#keyspace = keyspace;
     this.#key = key;
     this.#found = found;
-    this.#large = space.isLarge ? Large.of(space, key, Type.list, found) : undefined;
+    this.#large = keyspace.isLarge ? Large.of(keyspace, key, Type.list, found) : undefined;
     this.count = this.#large?.head.count ?? countOf(Type.list, found);
   }
 
@@ -101,7 +101,7 @@ class List {
     if (removed === 0 && values.length === 0) return undefined;
     if (this.#large === undefined) return this.#spliceSmall(ranges, values);
     if (removed === this.count && values.length === 0) {
-      this.#space.delete(this.#key);
+      this.#keyspace.delete(this.#key);
       return undefined;
     }
     const { head, ranks } = this.#large;
@@ -135,7 +135,7 @@ class List {
       rank = end;
       coming = [];
     }
-    return change(this.#space, this.#key, Type.list, this.#found, edit);
+    return change(this.#keyspace, this.#key, Type.list, this.#found, edit);
   }
 }
 
@@ -170,8 +170,8 @@ function placeOf(all: PackedCursor, count: number): number {
 }
 
 /** Pushes the elements in order. Flags: {@link ListFlag}. Returns the new length. */
-export const listPush: Execute = (space, { keys, values, flags }) => {
-  const list = List.under(space, keys[0]!);
+export const listPush: Execute = (keyspace, { keys, values, flags }) => {
+  const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const { count } = list;
   if (count === 0 && (flags & ListFlag.ifPresent) !== 0) return 0;
@@ -188,21 +188,21 @@ export function byRankOf(key: Uint8Array, type: number, first: number, last: num
 }
 
 /** Returns the packed elements. */
-export const listRange: Execute = (space, { keys, numbers }) => {
-  const list = List.under(space, keys[0]!);
+export const listRange: Execute = (keyspace, { keys, numbers }) => {
+  const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const [first, end] = ranksIn(numbers[At.listRange.first]!, numbers[At.listRange.last]!, list.count);
   return end - first > answerMembersMax ? tooMany : list.slice(first, end);
 };
 
 /** Removes all elements outside the range. Returns OK. */
-export const listTrim: Execute = (space, { keys, numbers }) => {
-  const list = List.under(space, keys[0]!);
+export const listTrim: Execute = (keyspace, { keys, numbers }) => {
+  const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const { count } = list;
   const [first, end] = ranksIn(numbers[At.listTrim.first]!, numbers[At.listTrim.last]!, count);
   if (count > 0 && end - first === count) {
-    space.signal(keys[0]!);
+    keyspace.signal(keys[0]!);
     return ok;
   }
   const others: Range[] = end > first ? [[0, first]] : [[0, count]];
@@ -214,9 +214,9 @@ export const listTrim: Execute = (space, { keys, numbers }) => {
  * Flags: {@link ListFlag}. Pops elements from the first existing list. Returns that key's index and the packed
  * elements, or null if no list exists.
  */
-export const listTake: Execute = (space, { keys, numbers, flags }) => {
+export const listTake: Execute = (keyspace, { keys, numbers, flags }) => {
   for (const [i, key] of keys.entries()) {
-    const list = List.under(space, key);
+    const list = List.under(keyspace, key);
     if (list === undefined) return wrongType;
     if (list.count === 0) continue;
     const count = Math.min(numbers[At.listTake.count]!, list.count);
@@ -230,8 +230,8 @@ export const listTake: Execute = (space, { keys, numbers, flags }) => {
 };
 
 /** Replaces the element at the index. Returns OK. */
-export const listSet: Execute = (space, { keys, values, numbers }) => {
-  const list = List.under(space, keys[0]!);
+export const listSet: Execute = (keyspace, { keys, values, numbers }) => {
+  const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   if (list.count === 0) return { failure: "ERR no such key" };
   const index = numbers[At.listSet.index]!;
@@ -244,8 +244,8 @@ export const listSet: Execute = (space, { keys, values, numbers }) => {
  * Inserts the element before the pivot's first occurrence (or after it, with `ListFlag.last`). Returns the new
  * length, 0 if the list is missing, or -1 if the pivot is.
  */
-export const listInsert: Execute = (space, { keys, values, flags }) => {
-  const list = List.under(space, keys[0]!);
+export const listInsert: Execute = (keyspace, { keys, values, flags }) => {
+  const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const { count } = list;
   const [rank] = list.find(values[At.listInsert.pivot]!, false, 1);
@@ -255,8 +255,8 @@ export const listInsert: Execute = (space, { keys, values, flags }) => {
 };
 
 /** Returns how many occurrences were removed. */
-export const listRemove: Execute = (space, { keys, values, numbers }) => {
-  const list = List.under(space, keys[0]!);
+export const listRemove: Execute = (keyspace, { keys, values, numbers }) => {
+  const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const count = numbers[At.listRemove.count]!;
   const ranks = list.find(values[At.listRemove.element]!, count < 0, Math.abs(count) || membersMax);
@@ -264,8 +264,8 @@ export const listRemove: Execute = (space, { keys, values, numbers }) => {
 };
 
 /** LPOS. Returns the indexes of the matches. */
-export const listFind: Execute = (space, { keys, values, numbers }) => {
-  const list = List.under(space, keys[0]!);
+export const listFind: Execute = (keyspace, { keys, values, numbers }) => {
+  const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const from = numbers[At.listFind.rank]!;
   const count = numbers[At.listFind.count]!;
@@ -282,9 +282,9 @@ export const listFind: Execute = (space, { keys, values, numbers }) => {
  * Keys: source and destination, which may be the same. Flags: {@link ListFlag}. Moves one element and returns
  * it, or null if the source is missing.
  */
-export const listMove: Execute = (space, request) => {
+export const listMove: Execute = (keyspace, request) => {
   const [from, to] = request.keys as readonly [Key, Key];
-  const list = List.under(space, from);
+  const list = List.under(keyspace, from);
   if (list === undefined) return wrongType;
   if (list.count === 0) return null;
   const last = request.flags & ListFlag.last;
@@ -294,14 +294,14 @@ export const listMove: Execute = (space, request) => {
   const value = spanOf(Buffer.from(member.bytes.subarray(member.nameFrom, member.nameTo)));
   const flags = (request.flags & ListFlag.toLast) === 0 ? 0 : ListFlag.last;
   // Push first, as Redis does, so that rotating a one-element list doesn't delete the key.
-  const pushed = executeAs(space, listPush, operation(Code.listPush, [to], { flags, elements: [value] }));
+  const pushed = executeAs(keyspace, listPush, operation(Code.listPush, [to], { flags, elements: [value] }));
   if (isFailure(pushed)) return pushed;
-  executeAs(space, listTake, operation(Code.listTake, [from], { flags: last, count: 1 }));
+  executeAs(keyspace, listTake, operation(Code.listTake, [from], { flags: last, count: 1 }));
   return value;
 };
 
 /** Executes a sub-operation and attributes the changes to it, for keyspace notifications. */
-function executeAs(space: Keyspace, execute: Execute, part: Operation): Result {
-  space.by = part;
-  return execute(space, part);
+function executeAs(keyspace: Keyspace, execute: Execute, part: Operation): Result {
+  keyspace.by = part;
+  return execute(keyspace, part);
 }

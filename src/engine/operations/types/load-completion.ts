@@ -71,35 +71,35 @@ export interface Completion {
  * overwritten or deleted since the load began.
  */
 export function completeLoad(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   { token, basis, tags, found, isNothing, store }: Completion,
 ): Result {
-  if (token.ownershipEpoch !== space.ownershipEpoch) return notStored;
-  const { loads } = space;
+  if (token.ownershipEpoch !== keyspace.ownershipEpoch) return notStored;
+  const { loads } = keyspace;
   const load = loads.end(token.id);
   if (load === undefined || load.name !== nameOf(key)) return notStored;
-  if (basis !== Basis.source) space.host?.windows?.nestedLoadEnded?.();
+  if (basis !== Basis.source) keyspace.host?.windows?.nestedLoadEnded?.();
   const names = tags.map(({ buffer }) => buffer);
   // A factory that finds nothing may not know the tags of what it was looking for.
   const isOutdated = (isNothing && load.isLate) || loads.isOutdated(load, names);
-  const isExposed = overlapsRemoval(space, key, load, basis, isNothing ? undefined : names);
-  notifyWaiters(space, load, [Status.made, ...limitOf(token, isExposed), found], isOutdated);
+  const isExposed = overlapsRemoval(keyspace, key, load, basis, isNothing ? undefined : names);
+  notifyWaiters(keyspace, load, [Status.made, ...limitOf(token, isExposed), found], isOutdated);
   if (!isExposed && loads.mayStore(load, names)) {
     return loads.voidingUpTo(load.name, load.id, () => {
       const stored = store();
-      if (basis === Basis.stale && space.peekAny(key) !== undefined) space.outdate(key);
+      if (basis === Basis.stale && keyspace.peekAny(key) !== undefined) keyspace.outdate(key);
       return stored;
     });
   }
-  const entry = space.peekAny(key);
+  const entry = keyspace.peekAny(key);
   // `expire` voids a load too, but keeps the old value.
-  return load.isVoid && entry?.isStale !== true ? [0, space.born, entry?.writtenAt ?? 0] : notStored;
+  return load.isVoid && entry?.isStale !== true ? [0, keyspace.born, entry?.writtenAt ?? 0] : notStored;
 }
 
 /** Whether the load may have read an entry that was being removed together with its own. Without `tags`, these are unknown. */
 export function overlapsRemoval(
-  space: Keyspace,
+  keyspace: Keyspace,
   { buffer: key }: Key,
   { windows }: Load,
   basis: Basis,
@@ -107,7 +107,7 @@ export function overlapsRemoval(
 ): boolean {
   if (basis === Basis.source || windows.length === 0) return false;
   if (tags === undefined) return true;
-  const selectors = [...selectorsOf(key, tags), keySelectorOf(key), space.partition];
+  const selectors = [...selectorsOf(key, tags), keySelectorOf(key), keyspace.partition];
   return windows.some((window) => covers(window, selectors));
 }
 
@@ -120,12 +120,17 @@ export function limitOf({ ownershipEpoch, id }: Token, isLimited: boolean): [num
  * Queues the load's result for its waiters. With `isOutdated`, those that arrived after the invalidation must
  * retry instead.
  */
-export function notifyWaiters(space: Keyspace, { waiters }: Load, result: Result, isOutdated: boolean): void {
+export function notifyWaiters(
+  keyspace: Keyspace,
+  { waiters }: Load,
+  result: Result,
+  isOutdated: boolean,
+): void {
   if (waiters.length === 0) return;
   const getsResult = ({ isLate }: Waiter): boolean => !isOutdated || !isLate;
   const recipients = waiters.filter(getsResult);
   const others = waiters.filter((waiter) => !getsResult(waiter));
-  space.completedLoads = [
+  keyspace.completedLoads = [
     { waiters: recipients, result: detached(result) },
     { waiters: others, result: retryResult },
   ];

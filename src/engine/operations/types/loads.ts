@@ -208,25 +208,25 @@ export function blockingMsOf(request: Request): number {
 }
 
 /** {@link loadOf} builds the operation, and {@link loadedOf} decodes its result. */
-export const load: Execute = (space, request) => {
+export const load: Execute = (keyspace, request) => {
   const { keys, numbers, flags } = request;
   const key = keys[0]!;
   const waitMs = numbers[At.load.waitMs]!;
   const eager = numbers[At.load.eager]!;
   const reader = numbers[At.load.reader]!;
-  if (flags === untilRemoved) return awaitChange(space, key, waitMs);
+  if (flags === untilRemoved) return awaitChange(keyspace, key, waitMs);
   if (flags === afterGet) {
-    const { hits, misses } = space;
-    const value = get(space, request);
-    if (value !== null && !space.isVersioned) return value;
+    const { hits, misses } = keyspace;
+    const value = get(keyspace, request);
+    if (value !== null && !keyspace.isVersioned) return value;
     // The next lookup counts the request.
-    Object.assign(space, { hits, misses });
+    Object.assign(keyspace, { hits, misses });
   }
-  const entry = space.find(key);
+  const entry = keyspace.find(key);
   const isUsable = entry !== undefined && satisfies(entry, requiredTagsOf(request));
-  if (flags === forced || !isUsable || entry.isStale || isDueForRefresh(space, entry, eager))
-    return beginOrJoin(space, request, entry, isUsable);
-  return hitOf(request, resultOf(space, entry, reader < 0 ? -1 : space.readers?.register(reader, key)));
+  if (flags === forced || !isUsable || entry.isStale || isDueForRefresh(keyspace, entry, eager))
+    return beginOrJoin(keyspace, request, entry, isUsable);
+  return hitOf(request, resultOf(keyspace, entry, reader < 0 ? -1 : keyspace.readers?.register(reader, key)));
 };
 
 /** See {@link LoadRequest.tags}. */
@@ -245,7 +245,7 @@ export function hitOf({ flags }: Operation, found: Result): Result {
 }
 
 function beginOrJoin(
-  space: Keyspace,
+  keyspace: Keyspace,
   { keys, numbers, values, flags }: Operation,
   entry: Entry | undefined,
   isUsable: boolean,
@@ -254,42 +254,46 @@ function beginOrJoin(
   const lifeMs = numbers[At.load.lifeMs]!;
   const waitMs = numbers[At.load.waitMs]!;
   const holder = values[At.load.holder]!.buffer.toString("latin1");
-  const found = entry === undefined ? null : resultOf(space, entry);
-  const { loads } = space;
+  const found = entry === undefined ? null : resultOf(keyspace, entry);
+  const { loads } = keyspace;
   const name = nameOf(keys[0]!);
   // A retry of a call whose reply was lost gets the same token.
   const granted = loads.grantedTo(name, holder, call);
-  if (granted !== undefined) return [Status.granted, space.ownershipEpoch, granted.id, found];
+  if (granted !== undefined) return [Status.granted, keyspace.ownershipEpoch, granted.id, found];
   const running = flags === forced ? undefined : loads.of(name);
   if (running !== undefined) {
     const waitsForLoad = waitMs > 0 && (!isUsable || (flags === 1 && entry!.isStale));
     if (!waitsForLoad)
-      return [running.isLate ? Status.late : Status.others, space.ownershipEpoch, running.id, found];
+      return [running.isLate ? Status.late : Status.others, keyspace.ownershipEpoch, running.id, found];
     if (loads.isFull) return [Status.full, 0, 0, found];
-    space.awaited = { what: running, waitMs };
+    keyspace.awaited = { what: running, waitMs };
     return null;
   }
   if (flags !== forced && isUsable && loads.isBackingOff(name)) return [Status.others, 0, 0, found];
   if (lifeMs === 0) return [Status.again, 0, 0, found];
-  const begun = loads.begin(name, holder, call, lifeMs, space.host?.windows?.current);
+  const begun = loads.begin(name, holder, call, lifeMs, keyspace.host?.windows?.current);
   return begun === undefined
     ? [Status.full, 0, 0, found]
-    : [Status.granted, space.ownershipEpoch, begun.id, found];
+    : [Status.granted, keyspace.ownershipEpoch, begun.id, found];
 }
 
-function awaitChange(space: Keyspace, key: Key, waitMs: number): Result {
-  const entry = space.peek(key);
-  if (entry === undefined || space.loads.isFull) return retryResult;
-  const leftMs = entry.expiresAtMs === 0 ? waitMs : Math.max(entry.expiresAtMs - space.nowMs, 1);
-  space.awaited = { what: nameOf(key), waitMs: Math.min(waitMs, leftMs) };
+function awaitChange(keyspace: Keyspace, key: Key, waitMs: number): Result {
+  const entry = keyspace.peek(key);
+  if (entry === undefined || keyspace.loads.isFull) return retryResult;
+  const leftMs = entry.expiresAtMs === 0 ? waitMs : Math.max(entry.expiresAtMs - keyspace.nowMs, 1);
+  keyspace.awaited = { what: nameOf(key), waitMs: Math.min(waitMs, leftMs) };
   return null;
 }
 
 /** Whether enough of the TTL has passed for one caller to refresh the entry before all callers miss. */
-function isDueForRefresh(space: Keyspace, { extension, expiresAtMs, flags }: Entry, eager: number): boolean {
+function isDueForRefresh(
+  keyspace: Keyspace,
+  { extension, expiresAtMs, flags }: Entry,
+  eager: number,
+): boolean {
   const { storedAtMs } = extension;
   if (eager === 0 || storedAtMs === 0 || expiresAtMs === 0 || (flags & Flag.nothing) !== 0) return false;
-  return space.nowMs - storedAtMs >= ((expiresAtMs - storedAtMs) * eager) / 1_000;
+  return keyspace.nowMs - storedAtMs >= ((expiresAtMs - storedAtMs) * eager) / 1_000;
 }
 
 /** Why a load delivers no value: none exists, the factory failed, the cluster rejects the value, or no factory ran. */
@@ -319,24 +323,24 @@ export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonmen
 }
 
 /** See {@link abandonOf}. Returns 1 if the token was valid and the load overlaps no removal, else 0. */
-export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
+export const abandon: Execute = (keyspace, { keys, numbers, values, flags }) => {
   const ownershipEpoch = numbers[At.abandon.ownershipEpoch]!;
   const id = numbers[At.abandon.id]!;
   const backoffMs = numbers[At.abandon.backoffMs]!;
-  const running = ownershipEpoch === space.ownershipEpoch ? space.loads.end(id) : undefined;
+  const running = ownershipEpoch === keyspace.ownershipEpoch ? keyspace.loads.end(id) : undefined;
   if (running === undefined) return 0;
-  if (!running.isVoid) space.loads.failed(nameOf(keys[0]!), backoffMs);
-  const entry = space.peekAny(keys[0]!);
+  if (!running.isVoid) keyspace.loads.failed(nameOf(keys[0]!), backoffMs);
+  const entry = keyspace.peekAny(keys[0]!);
   const outcome = flags & ~nestedFlag;
-  const found = outcome === Outcome.nothing || entry === undefined ? null : resultOf(space, entry);
+  const found = outcome === Outcome.nothing || entry === undefined ? null : resultOf(keyspace, entry);
   const message = new Span().of(values[At.abandon.message]!.buffer);
   // A load without a value reports no tags, so any invalidation may have affected it.
   const isOutdated = outcome === Outcome.nothing && running.isLate;
-  if (outcome !== flags) space.host?.windows?.nestedLoadEnded?.();
-  const isExposed = outcome !== flags && overlapsRemoval(space, keys[0]!, running, Basis.cache);
+  if (outcome !== flags) keyspace.host?.windows?.nestedLoadEnded?.();
+  const isExposed = outcome !== flags && overlapsRemoval(keyspace, keys[0]!, running, Basis.cache);
   const limit = limitOf({ ownershipEpoch, id }, isExposed);
   notifyWaiters(
-    space,
+    keyspace,
     running,
     [statusOf[outcome as 0] ?? Status.again, ...limit, found, message],
     isOutdated,

@@ -17,13 +17,13 @@ const repeatedMax = 100_000;
 export const drawnMax = 16_384;
 
 /** Returns the packed sample. */
-export const randomMembers: Execute = (space, { keys, numbers, flags }) => {
-  const found = collectionOf(space, keys[0]!, flags);
+export const randomMembers: Execute = (keyspace, { keys, numbers, flags }) => {
+  const found = collectionOf(keyspace, keys[0]!, flags);
   if (found === undefined) return wrongType;
   const count = numbers[At.randomMembers.count]!;
   const seed = numbers[At.randomMembers.seed]!;
-  if (space.isLarge) return drawFrom(Large.of(space, keys[0]!, flags, found), count, seed);
-  if (space.isTimed) return drawTimed(new TimedEntry(space, keys[0]!), space.nowMs, count, seed);
+  if (keyspace.isLarge) return drawFrom(Large.of(keyspace, keys[0]!, flags, found), count, seed);
+  if (keyspace.isTimed) return drawTimed(new TimedEntry(keyspace, keys[0]!), keyspace.nowMs, count, seed);
   return choose(flags, found, count, seed);
 };
 

@@ -94,15 +94,15 @@ export function windowCountOf(result: Result): WindowCount {
  * After an early report, even an empty one, the counter stays as a stale entry for another window length. Otherwise early
  * calls could start a window that overlaps it, and each process could gain a subject another limit.
  */
-export const countCalls: Execute = (space, request) => {
+export const countCalls: Execute = (keyspace, request) => {
   const { keys, numbers } = request;
   const key = keys[0]!;
   const callExpiry = numbers[At.countCalls.expiry]!;
   const windowMs = numbers[At.countCalls.windowMs] ?? 0;
-  const found = space.peek(key);
+  const found = keyspace.peek(key);
   const foundId = found?.expiresAtMs;
   const isSameWindow = foundId === numbers[At.countCalls.windowId];
-  const agesMs = earlyAgesIn(space, request);
+  const agesMs = earlyAgesIn(keyspace, request);
   if (callExpiry === 0 && !isSameWindow && agesMs.length === 0) return [null, 0, 0, 0];
   const reported = (isSameWindow ? numbers[At.countCalls.calls]! : 0) + agesMs.length;
   const { cost, limit } = chargeIn(request);
@@ -110,22 +110,22 @@ export const countCalls: Execute = (space, request) => {
   const isDenied = before + reported + cost > limit;
   const calls = isDenied ? reported : reported + cost;
   const resultOf = (sum: Result, expiresAtMs = 0): Result => {
-    const result = [sum, ttlMsAt(expiresAtMs, space.nowMs), expiresAtMs, Number(isSameWindow)];
+    const result = [sum, ttlMsAt(expiresAtMs, keyspace.nowMs), expiresAtMs, Number(isSameWindow)];
     return agesMs.length === 0 && !isDenied ? result : [...result, agesMs.length, Number(isDenied)];
   };
   // A denied call writes nothing, so a flood of them isn't replicated. It still protects its counter from eviction.
-  if (isDenied) space.store.access.useHash(space.hash(key));
+  if (isDenied) keyspace.store.access.useHash(keyspace.hash(key));
   if (isDenied && calls === 0 && foundId !== 0) return resultOf(found === undefined ? null : before, foundId);
   const expiry = agesMs.length === 0 ? callExpiry : fromNow(windowMs - agesMs[0]!);
   const store = (value: Buffer, expiry: number): Result =>
-    step(space, put, putOf(key.buffer, value, { expiry, staleMs: windowMs, isCounter: true }));
+    step(keyspace, put, putOf(key.buffer, value, { expiry, staleMs: windowMs, isCounter: true }));
   if (found === undefined) store(zero, expiry);
   else if (isCounter(found.flags) && !found.isOpaque && found.staleMs < windowMs)
     store(found.stored, found.expiresAtMs);
-  const sum = step(space, add, { code: Code.add, keys, values: [], numbers: [calls], flags: 0 });
+  const sum = step(keyspace, add, { code: Code.add, keys, values: [], numbers: [calls], flags: 0 });
   // Another command has stored the counter without an expiry.
-  if (foundId === 0) step(space, expire, operation(Code.expire, [key.buffer], { expiry }));
-  return resultOf(sum, space.peek(key)?.expiresAtMs);
+  if (foundId === 0) step(keyspace, expire, operation(Code.expire, [key.buffer], { expiry }));
+  return resultOf(sum, keyspace.peek(key)?.expiresAtMs);
 };
 
 function chargeIn({ code, numbers }: Operation): Charge {
@@ -142,18 +142,18 @@ function countIn(entry: Entry): number {
 }
 
 /** The ages of the early calls that count. See {@link EarlyReport}. */
-function earlyAgesIn(space: Keyspace, { code, keys, numbers }: Operation): number[] {
+function earlyAgesIn(keyspace: Keyspace, { code, keys, numbers }: Operation): number[] {
   const agesMs = numbers.slice(code === Code.countAllowed ? At.countAllowed.agesMs : At.countCalls.agesMs);
   if (agesMs.length === 0) return agesMs;
   const windowMs = numbers[At.countCalls.windowMs]!;
   const startAgeMs = numbers[At.countCalls.startAgeMs]!;
-  const sinceEndMs = Math.floor(space.nowMs) - (space.peekAny(keys[0]!)?.expiresAtMs ?? 0);
+  const sinceEndMs = Math.floor(keyspace.nowMs) - (keyspace.peekAny(keys[0]!)?.expiresAtMs ?? 0);
   const ageMsMax = sinceEndMs < 0 ? sinceEndMs + windowMs : Math.min(sinceEndMs, startAgeMs);
   return agesMs.filter((ageMs) => ageMs <= ageMsMax && ageMs < windowMs);
 }
 
 /** Keyspace notifications name each step, as they do for the parts of an atomic batch. */
-function step(space: Keyspace, execute: Execute, part: Operation): Result {
-  space.by = part;
-  return execute(space, part);
+function step(keyspace: Keyspace, execute: Execute, part: Operation): Result {
+  keyspace.by = part;
+  return execute(keyspace, part);
 }

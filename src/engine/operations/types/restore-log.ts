@@ -20,11 +20,11 @@ export function logRestoreOf(log: Uint8Array, version: number, born: number): Op
 }
 
 /** Returns the version of this write, or 0 if the log has changed. Like a failed guard, 0 ends the atomic batch. */
-export const logRestore: Execute = (space, { numbers, values }) => {
+export const logRestore: Execute = (keyspace, { numbers, values }) => {
   const version = numbers[At.logRestore.version]!;
   const born = numbers[At.logRestore.born]!;
-  if (born !== space.born || version !== (space.peek(restoreLogKey)?.version ?? 0)) return 0;
+  if (born !== keyspace.born || version !== (keyspace.peek(restoreLogKey)?.version ?? 0)) return 0;
   const log = values[At.logRestore.log]!.buffer;
-  space.setFlagged(restoreLogKey, flagged(Type.string, log, true), space.nowMs + keptMs);
-  return space.version;
+  keyspace.setFlagged(restoreLogKey, flagged(Type.string, log, true), keyspace.nowMs + keptMs);
+  return keyspace.version;
 };

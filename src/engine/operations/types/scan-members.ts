@@ -33,22 +33,22 @@ const listpackBytesMax = 8 * 1024;
  * member that exists throughout the scan is therefore always returned. As in Redis, a small collection is
  * returned whole, whatever the cursor.
  */
-export const scanMembers: Execute = (space, operation) => {
-  const page = pageOf(space, operation);
+export const scanMembers: Execute = (keyspace, operation) => {
+  const page = pageOf(keyspace, operation);
   const column = operation.values[At.scanMembers.column]?.latin1 as Column | undefined;
   return column === undefined || isFailure(page) ? page : [page[0], columnOf(page[1], column)];
 };
 
 type Page = readonly [cursor: number, members: Span];
 
-function pageOf(space: Keyspace, { keys, numbers, values, flags }: Operation): Page | Failure {
-  const found = collectionOf(space, keys[0]!, flags);
+function pageOf(keyspace: Keyspace, { keys, numbers, values, flags }: Operation): Page | Failure {
+  const found = collectionOf(keyspace, keys[0]!, flags);
   if (found === undefined) return wrongType;
   const cursor = numbers[At.scanMembers.cursor]!;
   const wanted = numbers[At.scanMembers.count]!;
   const pattern = values[At.scanMembers.pattern]!.buffer;
-  if (space.isLarge) return scanLarge(Large.of(space, keys[0]!, flags, found), cursor, wanted, pattern);
-  const timed = space.isTimed ? new TimedEntry(space, keys[0]!) : undefined;
+  if (keyspace.isLarge) return scanLarge(Large.of(keyspace, keys[0]!, flags, found), cursor, wanted, pattern);
+  const timed = keyspace.isTimed ? new TimedEntry(keyspace, keys[0]!) : undefined;
   const count = timed?.count ?? countOf(flags, found);
   const pageMembers = Math.max(wanted, pageMembersMin, count / pagesMax);
   const work = globWork(pattern, timed?.sizeBytes ?? found.length);
@@ -56,7 +56,7 @@ function pageOf(space: Keyspace, { keys, numbers, values, flags }: Operation): P
   const [first, next] =
     pages === 1 ? [0, hashes] : [cursor, Math.min(cursor + Math.ceil(hashes / pages), hashes)];
   const members = timed
-    ? liveFieldsOf(pages === 1 ? timed.whole() : timed.between(first, next), space.nowMs)
+    ? liveFieldsOf(pages === 1 ? timed.whole() : timed.between(first, next), keyspace.nowMs)
     : found;
   if (pages === 1 && pattern.length === 0) return [0, members];
   const all = new PackedCursor(flags, members);
@@ -64,7 +64,7 @@ function pageOf(space: Keyspace, { keys, numbers, values, flags }: Operation): P
   const parts: Uint8Array[] = [];
   while (all.next()) {
     const { bytes, nameFrom, nameTo } = all;
-    const hash = pages === 1 ? 0 : space.store.access.hash(bytes, nameFrom, nameTo) >>> 0;
+    const hash = pages === 1 ? 0 : keyspace.store.access.hash(bytes, nameFrom, nameTo) >>> 0;
     if (hash < first || hash >= next) continue;
     if (pattern.length > 0 && !matches(textOf(all))) continue;
     parts.push(bytes.subarray(all.from, all.end));
@@ -90,21 +90,21 @@ function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer
 }
 
 /** Returns the name of the encoding that Redis would use for the value, or null. */
-export const encoding: Execute = (space, { keys }) => {
-  const value = space.read(keys[0]!);
+export const encoding: Execute = (keyspace, { keys }) => {
+  const value = keyspace.read(keys[0]!);
   if (value === null) return null;
-  const { type } = space;
+  const { type } = keyspace;
   if (type === Type.string) return { word: encodingOfValue(value) };
-  if (space.isLarge) {
-    const { count, sizeBytes } = Large.of(space, keys[0]!, type, value).head;
+  if (keyspace.isLarge) {
+    const { count, sizeBytes } = Large.of(keyspace, keys[0]!, type, value).head;
     const mayBeShort = count <= 512 && sizeBytes <= 512 * 150;
-    const members = mayBeShort ? Large.of(space, keys[0]!, type, value).whole() : undefined;
+    const members = mayBeShort ? Large.of(keyspace, keys[0]!, type, value).whole() : undefined;
     return { word: members === undefined ? tableNameOf(type) : encodingOfMembers(type, members) };
   }
-  if (!space.isTimed) return { word: encodingOfMembers(type, value) };
-  const timed = new TimedEntry(space, keys[0]!);
+  if (!keyspace.isTimed) return { word: encodingOfMembers(type, value) };
+  const timed = new TimedEntry(keyspace, keys[0]!);
   if (timed.count > 512) return { word: tableNameOf(type) };
-  const word = encodingOfMembers(type, liveFieldsOf(timed.whole(), space.nowMs));
+  const word = encodingOfMembers(type, liveFieldsOf(timed.whole(), keyspace.nowMs));
   return { word: word === "listpack" ? "listpackex" : word };
 };
 

@@ -16,17 +16,17 @@ import type { Execute } from "./strings.ts";
 const edit = new Edit();
 
 /** Returns the number of new members. */
-export const setAdd: Execute = (space, { keys, values }) => addMembers(space, keys[0]!, values);
+export const setAdd: Execute = (keyspace, { keys, values }) => addMembers(keyspace, keys[0]!, values);
 
-function addMembers(space: Keyspace, key: Key, values: readonly Span[]): number | Failure {
-  const found = collectionOf(space, key, Type.set);
+function addMembers(keyspace: Keyspace, key: Key, values: readonly Span[]): number | Failure {
+  const found = collectionOf(keyspace, key, Type.set);
   if (found === undefined) return wrongType;
-  if (space.isLarge) {
-    return changeEach(Large.of(space, key, Type.set, found), values, 1, 1, (fragment, some) =>
-      addMembers(space, fragment, some),
+  if (keyspace.isLarge) {
+    return changeEach(Large.of(keyspace, key, Type.set, found), values, 1, 1, (fragment, some) =>
+      addMembers(keyspace, fragment, some),
     );
   }
-  const names = new Names(values, space.store.seed);
+  const names = new Names(values, keyspace.store.seed);
   const { last } = names;
   const all = new PackedCursor(Type.set, found);
   let added = names.count;
@@ -38,22 +38,22 @@ function addMembers(space: Keyspace, key: Key, values: readonly Span[]): number 
   if (added === 0) return 0;
   edit.of(found).replace(found.to, found.to);
   for (let i = 0; i < names.length; i++) if (last[i]! >= 0) edit.putText(names.at(i));
-  return change(space, key, Type.set, found, edit) ?? added;
+  return change(keyspace, key, Type.set, found, edit) ?? added;
 }
 
 /** Removes random members and returns them packed. */
-export const setPop: Execute = (space, { keys, numbers }) => {
-  const found = collectionOf(space, keys[0]!, Type.set);
+export const setPop: Execute = (keyspace, { keys, numbers }) => {
+  const found = collectionOf(keyspace, keys[0]!, Type.set);
   if (found === undefined) return wrongType;
   const count = numbers[At.setPop.count]!;
   const drawn = numbers[At.setPop.seed]!;
-  if (space.isLarge) return popFrom(Large.of(space, keys[0]!, Type.set, found), keys[0]!, count, drawn);
+  if (keyspace.isLarge) return popFrom(Large.of(keyspace, keys[0]!, Type.set, found), keys[0]!, count, drawn);
   const offsets = offsetsOf(Type.set, found);
   const all = offsets.length - 1;
   if (all === 0 || count === 0) return new Span();
   const popped = Buffer.from(found.buffer);
   if (count >= all) {
-    space.delete(keys[0]!);
+    keyspace.delete(keys[0]!);
     return inRedisOrder(spanOf(popped));
   }
   const first = found.from;
@@ -61,38 +61,38 @@ export const setPop: Execute = (space, { keys, numbers }) => {
   edit.of(found);
   const parts = chosen.map((i) => popped.subarray(offsets[i]! - first, offsets[i + 1]! - first));
   for (const i of chosen) edit.replace(offsets[i]!, offsets[i + 1]!);
-  change(space, keys[0]!, Type.set, found, edit);
+  change(keyspace, keys[0]!, Type.set, found, edit);
   return spanOf(Buffer.concat(parts));
 };
 
 function popFrom(large: Large, key: Key, count: number, drawn: number): Result {
-  const { space } = large;
+  const { keyspace } = large;
   const popped = drawFrom(large, count, drawn);
   if (!(popped instanceof Span) || count === 0) return popped;
   if (count >= large.head.count) {
-    space.delete(key);
+    keyspace.delete(key);
     return popped;
   }
   if (count > touchedMax) return tooMany;
   const names: Span[] = [];
   const all = new PackedCursor(Type.set, popped);
   while (all.next()) names.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
-  removeMembers(space, operation(Code.removeMembers, [key], { flags: Type.set, names }));
+  removeMembers(keyspace, operation(Code.removeMembers, [key], { flags: Type.set, names }));
   return popped;
 }
 
 /** Keys: source, destination. Returns 1 if the member was moved, else 0. */
-export const setMove: Execute = (space, { keys, values }) => {
+export const setMove: Execute = (keyspace, { keys, values }) => {
   const [from, to] = keys as readonly [Key, Key];
   const name = values[At.setMove.name]!;
-  const source = collectionOf(space, from, Type.set);
+  const source = collectionOf(keyspace, from, Type.set);
   if (source === undefined) return wrongType;
   if (source.length === 0) return 0;
-  const near = space.isLarge ? Large.of(space, from, Type.set, source).with(name) : source;
+  const near = keyspace.isLarge ? Large.of(keyspace, from, Type.set, source).with(name) : source;
   const isMember = new PackedCursor(Type.set, near).find(name);
-  if (collectionOf(space, to, Type.set) === undefined) return wrongType;
+  if (collectionOf(keyspace, to, Type.set) === undefined) return wrongType;
   if (!isMember || from.buffer.equals(to.buffer)) return isMember ? 1 : 0;
-  const added = addMembers(space, to, [name]);
+  const added = addMembers(keyspace, to, [name]);
   if (typeof added !== "number") return added;
-  return removeMembers(space, operation(Code.removeMembers, [from], { flags: Type.set, names: [name] }));
+  return removeMembers(keyspace, operation(Code.removeMembers, [from], { flags: Type.set, names: [name] }));
 };

@@ -38,11 +38,11 @@ interface Range {
 }
 
 /** Returns the packed members in ascending order. Flags: {@link RangeFlag}. */
-export const sortedRange: Execute = (space, operation) => {
-  const found = collectionOf(space, operation.keys[0]!, Type.sortedSet);
+export const sortedRange: Execute = (keyspace, operation) => {
+  const found = collectionOf(keyspace, operation.keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;
-  if (!space.isLarge) return resultOf(rangeOf(found, operation), operation);
-  const large = Large.of(space, operation.keys[0]!, Type.sortedSet, found);
+  if (!keyspace.isLarge) return resultOf(rangeOf(found, operation), operation);
+  const large = Large.of(keyspace, operation.keys[0]!, Type.sortedSet, found);
   const [first, end] = limited(largeBoundsOf(large, operation), large.head.count, operation);
   if ((operation.flags & RangeFlag.count) !== 0) return end - first;
   return (end > first ? large.ranks.view(first, end - first) : undefined) ?? sliceOf(large, first, end);
@@ -56,36 +56,36 @@ function sliceOf({ ranks }: Large, first: number, end: number): Span | Failure {
 }
 
 /** Like {@link sortedRange}, but also removes the members. */
-export const sortedTake: Execute = (space, operation) => {
+export const sortedTake: Execute = (keyspace, operation) => {
   const [key] = operation.keys;
-  const found = collectionOf(space, key!, Type.sortedSet);
+  const found = collectionOf(keyspace, key!, Type.sortedSet);
   if (found === undefined) return wrongType;
-  if (space.isLarge) return takeFrom(Large.of(space, key!, Type.sortedSet, found), key!, operation);
+  if (keyspace.isLarge) return takeFrom(Large.of(keyspace, key!, Type.sortedSet, found), key!, operation);
   const range = rangeOf(found, operation);
   if (range.count === 0) return resultOf(range, operation);
   const isCounted = (operation.flags & RangeFlag.count) !== 0;
   const taken = isCounted ? range.count : spanOf(Buffer.from(range.members.buffer));
   edit.of(found).replace(range.members.from, range.members.to);
-  change(space, key!, Type.sortedSet, found, edit);
+  change(keyspace, key!, Type.sortedSet, found, edit);
   return taken;
 };
 
 function takeFrom(large: Large, key: Key, operation: Operation): Result {
-  const { space, head, ranks } = large;
+  const { keyspace, head, ranks } = large;
   const [first, end] = limited(largeBoundsOf(large, operation), head.count, operation);
   const isCounted = (operation.flags & RangeFlag.count) !== 0;
   const isAll = end - first === head.count;
   if (!isAll && end - first > touchedMax) return tooMany;
   const members = isAll && isCounted ? new Span() : sliceOf(large, first, end);
   if (!(members instanceof Span)) return members;
-  if (isAll) space.delete(key);
+  if (isAll) keyspace.delete(key);
   else if (end > first) {
     ranks.remove([[first, end]]);
     const names: Span[] = [];
     const all = new PackedCursor(Type.sortedSet, members);
     while (all.next()) names.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
     changeEach(large, names, 1, -1, (fragment, values) =>
-      removeMembers(space, { ...operation, keys: [fragment], values, flags: Type.sortedSet }),
+      removeMembers(keyspace, { ...operation, keys: [fragment], values, flags: Type.sortedSet }),
     );
   }
   return isCounted ? end - first : members;
@@ -95,10 +95,10 @@ function takeFrom(large: Large, key: Key, operation: Operation): Result {
  * Pops the lowest members, or with `RangeFlag.reverse` the highest, from the first existing sorted set.
  * Returns that key's index and the packed members, or null if none exists.
  */
-export const sortedPop: Execute = (space, { keys, numbers, flags }) => {
+export const sortedPop: Execute = (keyspace, { keys, numbers, flags }) => {
   const max = numbers[At.sortedPop.count]! - 1;
   for (const [i, key] of keys.entries()) {
-    const taken = sortedTake(space, operation(Code.sortedTake, [key], { flags, min: 0, max }));
+    const taken = sortedTake(keyspace, operation(Code.sortedTake, [key], { flags, min: 0, max }));
     if (!(taken instanceof Span)) return taken;
     if (taken.length > 0) return [i, taken];
   }
@@ -106,14 +106,14 @@ export const sortedPop: Execute = (space, { keys, numbers, flags }) => {
 };
 
 /** Keys: destination, source. Replaces the destination with a range of the source, and returns its member count. */
-export const storeSortedRange: Execute = (space, operation) => {
+export const storeSortedRange: Execute = (keyspace, operation) => {
   const [to, from] = operation.keys;
-  const found = collectionOf(space, from!, Type.sortedSet);
+  const found = collectionOf(keyspace, from!, Type.sortedSet);
   if (found === undefined) return wrongType;
-  const members = space.isLarge
-    ? sortedRange(space, { ...operation, keys: [from!] })
+  const members = keyspace.isLarge
+    ? sortedRange(keyspace, { ...operation, keys: [from!] })
     : rangeOf(found, operation).members;
-  return members instanceof Span ? storeMembers(space, to!, Type.sortedSet, members) : members;
+  return members instanceof Span ? storeMembers(keyspace, to!, Type.sortedSet, members) : members;
 };
 
 function resultOf({ members, count }: Range, { flags }: Operation): Span | number {

@@ -35,13 +35,13 @@ const notANumber: Failure = { failure: "ERR resulting score is not a number (NaN
  * Flags: {@link AddFlag}. Returns the number of new members, plus updated ones with `changed`. With `add`,
  * returns the new score, or null if the conditions aren't met.
  */
-export const sortedAdd: Execute = (space, { keys, values, flags }) => {
-  const found = collectionOf(space, keys[0]!, Type.sortedSet);
+export const sortedAdd: Execute = (keyspace, { keys, values, flags }) => {
+  const found = collectionOf(keyspace, keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;
   const outcome: Outcome = { added: 0, changed: 0, isDone: false, score: Number.NaN };
-  const failed = space.isLarge
-    ? addToLarge(Large.of(space, keys[0]!, Type.sortedSet, found), values, flags, outcome)
-    : addTo(space, keys[0]!, found, values, flags, outcome);
+  const failed = keyspace.isLarge
+    ? addToLarge(Large.of(keyspace, keys[0]!, Type.sortedSet, found), values, flags, outcome)
+    : addTo(keyspace, keys[0]!, found, values, flags, outcome);
   if (!Array.isArray(failed)) return failed;
   if ((flags & AddFlag.add) !== 0) return outcome.isDone ? scoreOf(outcome.score) : null;
   return (flags & AddFlag.changed) === 0 ? outcome.added : outcome.added + outcome.changed;
@@ -58,15 +58,15 @@ interface Outcome {
 
 /** Returns the members that were added or rescored, or a failure. */
 function addTo(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   found: Span,
   values: readonly Span[],
   flags: number,
   outcome: Outcome,
 ): Moved[] | Failure {
-  if (values.length === 2) return addOne(space, key, found, values[0]!, values[1]!, flags, outcome);
-  const names = new Names(values, space.store.seed, 2);
+  if (values.length === 2) return addOne(keyspace, key, found, values[0]!, values[1]!, flags, outcome);
+  const names = new Names(values, keyspace.store.seed, 2);
   const { scores, offsets } = scoresOf(found, names);
   const after = scores.slice();
   for (let i = 0; i < names.length; i++) {
@@ -90,12 +90,12 @@ function addTo(
   }
   if (moved.length === 0) return moved;
   const edit = key instanceof Fragment ? replaceScores(found, moved) : offset(found, moved);
-  return change(space, key, Type.sortedSet, found, edit) ?? moved;
+  return change(keyspace, key, Type.sortedSet, found, edit) ?? moved;
 }
 
 /** Fast path of {@link addTo} for a single member, the common case. */
 function addOne(
-  space: Keyspace,
+  keyspace: Keyspace,
   key: Key,
   found: Span,
   name: Span,
@@ -116,7 +116,7 @@ function addOne(
   else outcome.added++;
   const moved: Moved = { name, score, offset: isThere ? all.from : -1, before };
   const edit = key instanceof Fragment ? replaceScores(found, [moved]) : placeOne(found, moved, all.end);
-  return change(space, key, Type.sortedSet, found, edit) ?? [moved];
+  return change(keyspace, key, Type.sortedSet, found, edit) ?? [moved];
 }
 
 /** `end` is the end offset of the member being moved, if it exists. */
@@ -147,7 +147,7 @@ function addToLarge(
   flags: number,
   outcome: Outcome,
 ): Moved[] | Failure {
-  const { space, ranks } = large;
+  const { keyspace, ranks } = large;
   // Updating the rank tree dominates the cost, so the member limit is half that of other collections.
   if (values.length > touchedMax) return tooMany;
   if (values[0]!.length > sortedNameBytesMax) return memberTooLarge;
@@ -156,8 +156,8 @@ function addToLarge(
   const going: Scored[] = [];
   const addToFragment = (fragment: Fragment, some: readonly Span[]): number => {
     const { added } = outcome;
-    const members = collectionOf(space, fragment, Type.sortedSet)!;
-    const moved = addTo(space, fragment, members, some, flags, outcome);
+    const members = collectionOf(keyspace, fragment, Type.sortedSet)!;
+    const moved = addTo(keyspace, fragment, members, some, flags, outcome);
     if (!Array.isArray(moved)) {
       failure = moved;
       return 0;
@@ -267,13 +267,13 @@ function scoreOf(score: number): Span {
 }
 
 /** Returns the score of each name, or null. */
-export const sortedScores: Execute = (space, operation) => {
+export const sortedScores: Execute = (keyspace, operation) => {
   const { keys, values } = operation;
-  const found = collectionOf(space, keys[0]!, Type.sortedSet);
+  const found = collectionOf(keyspace, keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;
-  if (space.isLarge)
-    return readEach(Large.of(space, keys[0]!, Type.sortedSet, found), sortedScores, operation);
-  const names = new Names(values, space.store.seed);
+  if (keyspace.isLarge)
+    return readEach(Large.of(keyspace, keys[0]!, Type.sortedSet, found), sortedScores, operation);
+  const names = new Names(values, keyspace.store.seed);
   const scores: Result[] = values.map(() => null);
   const all = new PackedCursor(Type.sortedSet, found);
   for (let left = names.count; left > 0; left--) {
@@ -285,12 +285,12 @@ export const sortedScores: Execute = (space, operation) => {
 };
 
 /** Flags: 1 to count from the end. Returns the member's zero-based rank, or null. */
-export const sortedRank: Execute = (space, { keys, values, flags }) => {
+export const sortedRank: Execute = (keyspace, { keys, values, flags }) => {
   const name = values[At.sortedRank.name]!;
-  const found = collectionOf(space, keys[0]!, Type.sortedSet);
+  const found = collectionOf(keyspace, keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;
-  if (space.isLarge) {
-    const large = Large.of(space, keys[0]!, Type.sortedSet, found);
+  if (keyspace.isLarge) {
+    const large = Large.of(keyspace, keys[0]!, Type.sortedSet, found);
     const near = new PackedCursor(Type.sortedSet, large.with(name));
     if (!near.find(name)) return null;
     const before = large.ranks.rankOf(near.score, name);

@@ -57,38 +57,39 @@ export function swapOf(key: Buffer, count: number, expiry: number): Operation {
 }
 
 /** Adds a page. The first one replaces whatever an abandoned command has left. */
-export const stage: Execute = (space, { keys, flags: type, numbers, values }) => {
+export const stage: Execute = (keyspace, { keys, flags: type, numbers, values }) => {
   const offset = numbers[At.stage.offset]!;
   const [staging, page] = [stagingKeyOf(keys[0]!), values[At.stage.page]!];
   if (offset === 0) {
     const refusal = storeRefusal(type, page);
-    if (refusal === undefined) Large.store(space, staging, type, page, Math.floor(space.nowMs) + stagedMs);
+    if (refusal === undefined)
+      Large.store(keyspace, staging, type, page, Math.floor(keyspace.nowMs) + stagedMs);
     return refusal ?? ok;
   }
-  if (!isStaged(space, staging, offset)) return incomplete;
-  const { hits, misses } = space;
-  const result = adders[type]!(space, additionOf(staging.buffer, type, page));
+  if (!isStaged(keyspace, staging, offset)) return incomplete;
+  const { hits, misses } = keyspace;
+  const result = adders[type]!(keyspace, additionOf(staging.buffer, type, page));
   // Internal lookups must not count as hits or misses.
-  space.hits = hits;
-  space.misses = misses;
+  keyspace.hits = hits;
+  keyspace.misses = misses;
   return isFailure(result) ? result : ok;
 };
 
 /** Costs as much as deleting the old value, whatever the size of the new one. */
-export const swap: Execute = (space, { keys, numbers }) => {
+export const swap: Execute = (keyspace, { keys, numbers }) => {
   const staging = stagingKeyOf(keys[0]!);
-  if (!isStaged(space, staging, numbers[At.swap.count]!)) return incomplete;
-  const head = space.peek(staging)!.flagged();
+  if (!isStaged(keyspace, staging, numbers[At.swap.count]!)) return incomplete;
+  const head = keyspace.peek(staging)!.flagged();
   head.writeUInt32BE((head.readUInt32BE(0) & ~Flag.fragment) >>> 0);
-  const expiresAtMs = expiryAt(numbers[At.swap.expiry]!, space.nowMs);
-  const isExpired = expiresAtMs !== 0 && expiresAtMs <= space.nowMs;
-  space.remove(staging, !isExpired);
-  space.setFlagged(keys[0]!, head, expiresAtMs);
+  const expiresAtMs = expiryAt(numbers[At.swap.expiry]!, keyspace.nowMs);
+  const isExpired = expiresAtMs !== 0 && expiresAtMs <= keyspace.nowMs;
+  keyspace.remove(staging, !isExpired);
+  keyspace.setFlagged(keys[0]!, head, expiresAtMs);
   return ok;
 };
 
-function isStaged(space: Keyspace, staging: Key, count: number): boolean {
-  return space.has(staging) && headUnder(space.store, staging)?.count === count;
+function isStaged(keyspace: Keyspace, staging: Key, count: number): boolean {
+  return keyspace.has(staging) && headUnder(keyspace.store, staging)?.count === count;
 }
 
 /** One per slot, whose lock admits one command at a time. */

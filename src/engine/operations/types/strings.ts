@@ -19,7 +19,7 @@ import { hasSchema } from "../../keyspace/reserved-tags.ts";
 import { ok, type Result, stringTooLong, wrongType } from "../../results/result.ts";
 import { addDecimals, decimalBytesMax } from "./decimal.ts";
 
-export type Execute = (space: Keyspace, operation: Operation) => Result;
+export type Execute = (keyspace: Keyspace, operation: Operation) => Result;
 
 /** Conditions and options of {@link set}. */
 /** `dated` is as `Put.isDated` with `Put.isWithinSchema`, and can be combined only with `ifAbsent`. 0.9.0 ignores it. */
@@ -29,42 +29,42 @@ const notAnInteger: Result = { failure: "ERR value is not an integer or out of r
 const notAFloat: Result = { failure: "ERR value is not a valid float" };
 
 /** Returns the value, or null. */
-export const get: Execute = (space, { keys, flags }) => {
-  const value = space.read(keys[0]!);
-  if (space.type !== Type.string) return wrongType;
-  if (value === null && (flags & beforeLoad) !== 0) space.misses--;
-  return (flags & onlyUnversioned) !== 0 && space.isVersioned ? null : value;
+export const get: Execute = (keyspace, { keys, flags }) => {
+  const value = keyspace.read(keys[0]!);
+  if (keyspace.type !== Type.string) return wrongType;
+  if (value === null && (flags & beforeLoad) !== 0) keyspace.misses--;
+  return (flags & onlyUnversioned) !== 0 && keyspace.isVersioned ? null : value;
 };
 
 /** Returns the value and its TTL in milliseconds (0 for none), or null. */
-export const entry: Execute = (space, { keys }) => {
-  const value = space.read(keys[0]!);
-  if (space.type !== Type.string) return wrongType;
-  return value === null ? null : [value, space.ttlMs];
+export const entry: Execute = (keyspace, { keys }) => {
+  const value = keyspace.read(keys[0]!);
+  if (keyspace.type !== Type.string) return wrongType;
+  return value === null ? null : [value, keyspace.ttlMs];
 };
 
 /**
  * Flags: {@link SetFlag}. Returns OK, or null if a condition isn't met. With `SetFlag.get`, returns the
  * previous value.
  */
-export const set: Execute = (space, { keys, values, numbers, flags }) => {
+export const set: Execute = (keyspace, { keys, values, numbers, flags }) => {
   const key = keys[0]!;
   const value = values[At.set.value]!;
   if (flags === 0) {
-    space.set(key, value, expiryAt(numbers[At.set.expiry]!, space.nowMs));
+    keyspace.set(key, value, expiryAt(numbers[At.set.expiry]!, keyspace.nowMs));
     return ok;
   }
   if ((flags & SetFlag.dated) !== 0) {
-    const before = (flags & SetFlag.ifAbsent) === 0 ? undefined : space.peek(key);
+    const before = (flags & SetFlag.ifAbsent) === 0 ? undefined : keyspace.peek(key);
     if (before !== undefined && hasSchema(before, undefined)) return null;
-    space.setFlagged(
+    keyspace.setFlagged(
       key,
-      datedBytes(Math.floor(space.nowMs), value),
-      expiryAt(numbers[At.set.expiry]!, space.nowMs),
+      datedBytes(Math.floor(keyspace.nowMs), value),
+      expiryAt(numbers[At.set.expiry]!, keyspace.nowMs),
     );
     return ok;
   }
-  const before = space.peek(key);
+  const before = keyspace.peek(key);
   if ((flags & SetFlag.get) !== 0 && before !== undefined && before.type !== Type.string) return wrongType;
   const old = (flags & SetFlag.get) === 0 ? null : copyOf(before?.value);
   const missed =
@@ -72,60 +72,64 @@ export const set: Execute = (space, { keys, values, numbers, flags }) => {
     ((flags & SetFlag.ifPresent) !== 0 && before === undefined);
   if (missed) return old;
   const keeps = (flags & SetFlag.keepExpiry) !== 0;
-  space.set(key, value, keeps ? (before?.expiresAtMs ?? 0) : expiryAt(numbers[At.set.expiry]!, space.nowMs));
+  keyspace.set(
+    key,
+    value,
+    keeps ? (before?.expiresAtMs ?? 0) : expiryAt(numbers[At.set.expiry]!, keyspace.nowMs),
+  );
   return (flags & SetFlag.get) === 0 ? ok : old;
 };
 
 /** Returns 1 if stored, else 0. */
-export const compareAndSet: Execute = (space, { keys, values, numbers }) => {
+export const compareAndSet: Execute = (keyspace, { keys, values, numbers }) => {
   const value = values[At.compareAndSet.value]!;
   const expected = values[At.compareAndSet.expected];
-  const before = space.peek(keys[0]!);
+  const before = keyspace.peek(keys[0]!);
   const holds = expected === undefined ? before === undefined : before?.holds(expected.buffer) === true;
   if (!holds) return 0;
-  space.set(keys[0]!, value, expiryAt(numbers[At.compareAndSet.expiry]!, space.nowMs));
+  keyspace.set(keys[0]!, value, expiryAt(numbers[At.compareAndSet.expiry]!, keyspace.nowMs));
   return 1;
 };
 
 /** Returns the deleted value, or null. */
-export const getDelete: Execute = (space, { keys }) => {
-  const value = copyOf(space.read(keys[0]!)?.buffer);
-  if (space.type !== Type.string) return wrongType;
-  if (value !== null) space.delete(keys[0]!);
+export const getDelete: Execute = (keyspace, { keys }) => {
+  const value = copyOf(keyspace.read(keys[0]!)?.buffer);
+  if (keyspace.type !== Type.string) return wrongType;
+  if (value !== null) keyspace.delete(keys[0]!);
   return value;
 };
 
 /** An expiry of 0 removes it. Returns the value, or null. */
-export const getExpire: Execute = (space, { keys, numbers }) => {
-  const value = copyOf(space.read(keys[0]!)?.buffer);
-  if (space.type !== Type.string) return wrongType;
+export const getExpire: Execute = (keyspace, { keys, numbers }) => {
+  const value = copyOf(keyspace.read(keys[0]!)?.buffer);
+  if (keyspace.type !== Type.string) return wrongType;
   if (value === null) return null;
-  const expiresAtMs = expiryAt(numbers[At.getExpire.expiry]!, space.nowMs);
-  if (expiresAtMs !== space.peek(keys[0]!)!.expiresAtMs) space.touch(keys[0]!, expiresAtMs);
+  const expiresAtMs = expiryAt(numbers[At.getExpire.expiry]!, keyspace.nowMs);
+  if (expiresAtMs !== keyspace.peek(keys[0]!)!.expiresAtMs) keyspace.touch(keys[0]!, expiresAtMs);
   return value;
 };
 
 /** Returns the new length. */
-export const append: Execute = (space, { keys, values }) => {
+export const append: Execute = (keyspace, { keys, values }) => {
   const value = values[At.append.value]!;
-  const length = space.lookUp(keys[0]!) ? space.valueBytes : undefined;
-  if (space.isOpaque) return wrongType;
+  const length = keyspace.lookUp(keys[0]!) ? keyspace.valueBytes : undefined;
+  if (keyspace.isOpaque) return wrongType;
   if ((length ?? 0) + value.length > valueSizeBytesMax) return stringTooLong;
-  if (length !== undefined) return space.patch(keys[0]!, length, 0, value);
-  space.set(keys[0]!, value, 0);
+  if (length !== undefined) return keyspace.patch(keys[0]!, length, 0, value);
+  keyspace.set(keys[0]!, value, 0);
   return value.length;
 };
 
-export const length: Execute = (space, { keys }) => {
-  if (!space.lookUp(keys[0]!)) return 0;
-  return space.isOpaque ? wrongType : space.valueBytes;
+export const length: Execute = (keyspace, { keys }) => {
+  if (!keyspace.lookUp(keys[0]!)) return 0;
+  return keyspace.isOpaque ? wrongType : keyspace.valueBytes;
 };
 
-export const getRange: Execute = (space, { keys, numbers }) => {
-  if (!space.lookUp(keys[0]!)) return spanOf(noBytes);
-  if (space.isOpaque) return wrongType;
-  const { from, to } = rangeOf(space.valueBytes, numbers[At.getRange.first]!, numbers[At.getRange.last]!);
-  return space.part(from, to);
+export const getRange: Execute = (keyspace, { keys, numbers }) => {
+  if (!keyspace.lookUp(keys[0]!)) return spanOf(noBytes);
+  if (keyspace.isOpaque) return wrongType;
+  const { from, to } = rangeOf(keyspace.valueBytes, numbers[At.getRange.first]!, numbers[At.getRange.last]!);
+  return keyspace.part(from, to);
 };
 
 /** Converts the indexes of {@link getRange} to the half-open range `[from, to)` in a value of `size` bytes. */
@@ -138,38 +142,38 @@ export function rangeOf(size: number, first: number, last: number): { from: numb
 }
 
 /** The offset must not be negative. Returns the new length. */
-export const setRange: Execute = (space, { keys, values, numbers }) => {
+export const setRange: Execute = (keyspace, { keys, values, numbers }) => {
   const place = numbers[At.setRange.offset]!;
   const bytes = values[At.setRange.value]!;
-  const before = space.lookUp(keys[0]!) ? space.valueBytes : undefined;
-  if (space.isOpaque) return wrongType;
+  const before = keyspace.lookUp(keys[0]!) ? keyspace.valueBytes : undefined;
+  if (keyspace.isOpaque) return wrongType;
   const length = before ?? 0;
   if (bytes.length === 0) return length;
   if (place + bytes.length > valueSizeBytesMax) return stringTooLong;
   if (before !== undefined && place <= length) {
-    return space.patch(keys[0]!, place, Math.min(bytes.length, length - place), bytes);
+    return keyspace.patch(keys[0]!, place, Math.min(bytes.length, length - place), bytes);
   }
   // Pad the gap with zeros.
   const added = Buffer.alloc(place - length + bytes.length);
   added.set(bytes.buffer, place - length);
-  if (before !== undefined) return space.patch(keys[0]!, length, 0, spanOf(added));
-  space.set(keys[0]!, spanOf(added), 0);
+  if (before !== undefined) return keyspace.patch(keys[0]!, length, 0, spanOf(added));
+  keyspace.set(keys[0]!, spanOf(added), 0);
   return added.length;
 };
 
 /** Returns the sum. */
-export const add: Execute = (space, { keys, values, numbers }) => {
+export const add: Execute = (keyspace, { keys, values, numbers }) => {
   const large = values[At.add.largeDelta];
   if (large === undefined) {
-    const sum = space.addSmall(keys[0]!, numbers[At.add.delta]!);
+    const sum = keyspace.addSmall(keys[0]!, numbers[At.add.delta]!);
     if (!Number.isNaN(sum)) return sum;
   }
   const delta = large?.buffer.readBigInt64BE(0) ?? BigInt(numbers[At.add.delta]!);
-  const before = space.peek(keys[0]!);
+  const before = keyspace.peek(keys[0]!);
   if (before?.isOpaque === true) return wrongType;
   if ((before?.storedBytes ?? 0) > integerBytesMax) return notAnInteger;
   const sum = sumOf(before?.value, delta);
-  if (typeof sum === "bigint") space.setValue(keys[0]!, before, Buffer.from(`${sum}`, "latin1"));
+  if (typeof sum === "bigint") keyspace.setValue(keys[0]!, before, Buffer.from(`${sum}`, "latin1"));
   if (sum === "out-of-range") return { failure: "ERR increment or decrement would overflow" };
   return sum === "not-an-integer" ? notAnInteger : sum;
 };
@@ -187,16 +191,16 @@ export function integerBytes(value: bigint): Buffer {
 }
 
 /** `delta` is a decimal number. Returns the sum as a string. */
-export const addFloat: Execute = (space, { keys, values }) => {
-  space.lookUp(keys[0]!);
-  const before = space.peek(keys[0]!);
+export const addFloat: Execute = (keyspace, { keys, values }) => {
+  keyspace.lookUp(keys[0]!);
+  const before = keyspace.peek(keys[0]!);
   if (before?.isOpaque === true) return wrongType;
   if ((before?.storedBytes ?? 0) > decimalBytesMax) return notAFloat;
   const sum = addDecimals(before?.value.toString("latin1") ?? "0", values[At.addFloat.delta]!.latin1);
   if (sum === undefined) return notAFloat;
   if (sum === "infinite") return { failure: "ERR increment would produce NaN or Infinity" };
   const value = Buffer.from(sum, "latin1");
-  space.setValue(keys[0]!, before, value);
+  keyspace.setValue(keys[0]!, before, value);
   return spanOf(value);
 };
 
