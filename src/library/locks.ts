@@ -184,10 +184,10 @@ export class Lease implements AsyncDisposable {
     const ttlMs = ttl === undefined ? this.#claim.ttlMs : requireDuration(ttl, "ttl", { minMs: 1 });
     this.#ttlMsMax = Math.max(this.#ttlMsMax, ttlMs);
     return await this.#attemptAsHolder(async () => {
-      const { since, lsn } = this.#version;
+      const { tokenEpoch, lsn } = this.#version;
       const sentAtMs = scope.host.runtime.monotonicMs();
       const renewed = await scope.executeUnchecked(
-        putOf(key, holder, lockPutOf(ttlMs, { since, lsn })),
+        putOf(key, holder, lockPutOf(ttlMs, { tokenEpoch, lsn })),
         storedOf,
       );
       if (!renewed.stored) return false;

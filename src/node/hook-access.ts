@@ -114,7 +114,7 @@ export class HookAccess {
         failure = error;
       },
     };
-    this.#present(partition).submit(request, listener, 0, this.runtime.wallMs(), undefined, false, true);
+    this.#present(partition).submit(request, listener, 0, this.runtime.wallMs(), { isHook: true });
     if (failure !== undefined) throw failure;
     return outcome;
   }

@@ -18,10 +18,19 @@ const member = (id: string, more: Partial<Member> = {}): Member => ({
 const assignment = (
   owner: string,
   replicas: string[],
-  since: number,
+  ownershipEpoch: number,
   more: Partial<Assignment> = {},
 ): Assignment => ({
-  ...{ owner, replicas, since, term: since, came: "handover", wait: false, incoming: "", wanted: replicas },
+  ...{
+    owner,
+    replicas,
+    ownershipEpoch,
+    term: ownershipEpoch,
+    came: "handover",
+    wait: false,
+    incoming: "",
+    wanted: replicas,
+  },
   ...more,
 });
 

@@ -80,7 +80,8 @@ function partitionEvents(map: PartitionMap, previous: PartitionMap): NewEvent[] 
   for (const partition of changedPartitions(map, previous)) {
     const assignment = map.assignments[partition]!;
     const was = previous.assignments[partition];
-    if (was === undefined || assignment.since === was.since || assignment.owner === "") continue;
+    if (was === undefined || assignment.ownershipEpoch === was.ownershipEpoch || assignment.owner === "")
+      continue;
     // A partition that is handed back to a stopped node has no owner yet.
     if (assignment.summary !== undefined && was.summary === undefined) continue;
     // An empty start is a loss only if there was an earlier owner, since the first owner also starts empty.
@@ -109,8 +110,8 @@ function partitionEvents(map: PartitionMap, previous: PartitionMap): NewEvent[] 
  * A node may skip maps, such as the failover before a handover. A handover makes its source the first replica, which
  * holds until the term changes.
  */
-function previousOwner({ came, term, since, replicas }: Assignment, was: Assignment): string {
-  return (came === "handover" && term === since && replicas[0]) || was.owner;
+function previousOwner({ came, term, ownershipEpoch, replicas }: Assignment, was: Assignment): string {
+  return (came === "handover" && term === ownershipEpoch && replicas[0]) || was.owner;
 }
 
 const kinds = { empty: "assigned", handover: "handed-over", promotion: "promoted" } as const;

@@ -16,7 +16,7 @@ function member(id: string, extra: Partial<Member> = {}): Member {
 const blank = emptyMap(1).assignments[0]!;
 const assignment = (owner: string, replicas: string[], extra: Partial<Assignment> = {}): Assignment => ({
   ...blank,
-  ...{ owner, replicas, wanted: replicas, term: 1, since: 1 },
+  ...{ owner, replicas, wanted: replicas, term: 1, ownershipEpoch: 1 },
   ...extra,
 });
 

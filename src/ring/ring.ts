@@ -207,7 +207,7 @@ export class Ring extends RingEmitter {
       awaitsSuccessor: options.awaitsSuccessor,
     });
     this.#calls = new Calls(this, runtime, log, {
-      admission: (partition, since) => this.#admission(partition, since),
+      admission: (partition, ownershipEpoch) => this.#admission(partition, ownershipEpoch),
       ownershipOf(partition) {
         const { token, lifetime } = held.epochs[partition]!;
         return { token, signal: lifetime.signal };
@@ -479,9 +479,9 @@ export class Ring extends RingEmitter {
     );
   }
 
-  #admission(partition: number, since: number): Admission {
+  #admission(partition: number, ownershipEpoch: number): Admission {
     if (this.state === "left" || this.state === "closed") return "refuse";
-    const admission = this.#held.admission(partition, since, this.map.epoch);
+    const admission = this.#held.admission(partition, ownershipEpoch, this.map.epoch);
     return admission === "refuse" || this.serves(partition) ? admission : "wait";
   }
 

@@ -72,7 +72,7 @@ export class Exemptions {
     this.#change(-1, -sizeBytes);
     const key = this.unsaved.lists.size === 0 ? undefined : this.#segments.keyOf(ref);
     if (key === undefined || databaseOf(key) !== backedDatabase) return;
-    const staysListed = (nextFlags & Flag.exempt) !== 0;
+    const staysListed = (nextFlags & Flag.unsaved) !== 0;
     this.unsaved.subtract(
       backedNameOf(key).toString("latin1"),
       key.toString("latin1"),

@@ -8,7 +8,7 @@
  * - u48 `idleMs`, u48 `endsAtMs` and u48 `writtenAt`
  * - u32 `plainBytes`
  * - u8 tag count, then each tag's u8 length and bytes
- * - u48 `writtenSince` and u48 `writtenAt`, of an unsaved entry
+ * - u48 `writtenTokenEpoch` and u48 `writtenAt`, of an unsaved entry
  * - f64 `writtenUs` and f64 `deletedUs`, from feature level 10 on
  *
  * Fields added by later releases follow, and are skipped.
@@ -32,6 +32,11 @@ export const Flag = {
   fragment: 0x4000_0000,
   /** It is never evicted, and counts against the exempt share: see `exemptions.ts`. */
   exempt: 0x8000_0000,
+  /**
+   * In the database of backed caches: the application's database may not have the entry's last write yet. It is the
+   * same bit as `exempt`, so an unsaved entry is never evicted. That database has no other exempt entries.
+   */
+  unsaved: 0x8000_0000,
   /**
    * Both `pinned` and `exempt`, because no bit is free: a rate-limit counter, which is evicted only to enforce the
    * counter share.
@@ -130,10 +135,10 @@ export interface Extension {
   /** Sliding expiry: the entry expires after this long without an access, and at `endsAtMs` at the latest. */
   readonly idleMs: number;
   readonly endsAtMs: number;
-  /** The LSN of the write that stored an entry with `idleMs` or `writtenSince`. Renewals and saves raise the record's version. */
+  /** The LSN of the write that stored an entry with `idleMs` or `writtenTokenEpoch`. Renewals and saves raise the record's version. */
   readonly writtenAt: number;
   /** In a backed cache, the token epoch of that write. */
-  readonly writtenSince: number;
+  readonly writtenTokenEpoch: number;
   /** The write time of an unsaved entry, in microseconds since 1970: see `WriteClock`. */
   readonly writtenUs: number;
   /** The write time of an unsaved delete that the entry has replaced. */
@@ -151,7 +156,7 @@ export const noExtension: Extension = {
   idleMs: 0,
   endsAtMs: 0,
   writtenAt: 0,
-  writtenSince: 0,
+  writtenTokenEpoch: 0,
   writtenUs: 0,
   deletedUs: 0,
   plainBytes: 0,
@@ -167,14 +172,14 @@ export const timeBytes = 6;
 
 /** Returns an empty buffer if no field is set. */
 export function encodeExtension(extension: Extension): Buffer {
-  const { staleMs, storedAtMs, idleMs, endsAtMs, writtenAt, writtenSince, plainBytes, tags } = extension;
+  const { staleMs, storedAtMs, idleMs, endsAtMs, writtenAt, writtenTokenEpoch, plainBytes, tags } = extension;
   const has =
     (staleMs === 0 ? 0 : Has.stale) |
     (storedAtMs === 0 ? 0 : Has.stored) |
     (idleMs === 0 ? 0 : Has.idle) |
     (plainBytes === 0 ? 0 : Has.plain) |
     (tags.length === 0 ? 0 : Has.tags) |
-    (writtenSince === 0 ? 0 : Has.written) |
+    (writtenTokenEpoch === 0 ? 0 : Has.written) |
     (extension.isLoaded ? Has.loaded : 0) |
     (extension.writtenUs === 0 ? 0 : Has.time);
   if (has === 0) return Buffer.alloc(0);
@@ -195,8 +200,8 @@ export function encodeExtension(extension: Extension): Buffer {
       at += tag.length;
     }
   }
-  if (writtenSince !== 0)
-    for (const one of [writtenSince, writtenAt]) at = bytes.writeUIntBE(one, at, timeBytes);
+  if (writtenTokenEpoch !== 0)
+    for (const one of [writtenTokenEpoch, writtenAt]) at = bytes.writeUIntBE(one, at, timeBytes);
   if (extension.writtenUs !== 0)
     at = bytes.writeDoubleBE(extension.deletedUs, bytes.writeDoubleBE(extension.writtenUs, at));
   return bytes.subarray(0, at);
@@ -218,7 +223,7 @@ export function decodeExtension(bytes: Buffer): Extension {
     idleMs: number(Has.idle),
     endsAtMs: number(Has.idle),
     writtenAt: number(Has.idle),
-    writtenSince: 0,
+    writtenTokenEpoch: 0,
     writtenUs: 0,
     deletedUs: 0,
     plainBytes: number(Has.plain, 4),
@@ -227,7 +232,7 @@ export function decodeExtension(bytes: Buffer): Extension {
   };
   if ((has & Has.written) === 0) return extension;
   if ((has & Has.tags) !== 0) at += extension.tags.reduce((sum, tag) => sum + 1 + tag.length, 1);
-  extension.writtenSince = number(Has.written);
+  extension.writtenTokenEpoch = number(Has.written);
   extension.writtenAt = number(Has.written);
   if ((has & Has.time) === 0) return extension;
   extension.writtenUs = bytes.readDoubleBE(at);

@@ -177,7 +177,7 @@ function check(segments: Pick<Segments, "sizeBytesMax" | "isLarge">, image: Buff
     const isKnown = (marks & (Mark.dead | Mark.own)) === 0;
     const contentFrom = at + headerBytesOf(marks);
     if (!isKnown || contentFrom > image.length) throw new RangeError("invalid record in an image");
-    if (((marks & Mark.roomy) !== 0) !== ((flagsAt(image, at) & Flag.fragment) !== 0)) {
+    if (((marks & Mark.padded) !== 0) !== ((flagsAt(image, at) & Flag.fragment) !== 0)) {
       throw new RangeError("invalid fragment in an image");
     }
     if ((marks & Mark.expires) !== 0 && expiresAtMsAt(image, at) === 0) {

@@ -126,7 +126,7 @@ export class Invalidations {
   verdictOf(version: number, key: Buffer, tags: Iterable<Buffer>, flags = 0): Verdict {
     if (version >= this.last) return Verdict.alive;
     // No marker removes an unsaved entry.
-    if ((flags & Flag.exempt) !== 0 && databaseOf(key) === backedDatabase) return Verdict.alive;
+    if ((flags & Flag.unsaved) !== 0 && databaseOf(key) === backedDatabase) return Verdict.alive;
     for (const end of this.#prefixEnds) {
       const length = end >> 8;
       const mayMatch = length === 0 || key[length - 1] === (end & 0xff);

@@ -76,7 +76,7 @@ export class StoreMemory {
   /** By size class, a stack of the addresses of freed blocks. Some may no longer be free. */
   readonly #freeAddresses: number[][] = blockBytes.map(() => []);
   /** Slabs with free space, by table size; and all slabs, by address. */
-  readonly #roomy: Slab[][] = tableSlots.map(() => []);
+  readonly #partialSlabs: Slab[][] = tableSlots.map(() => []);
   readonly #slabs = new Map<number, Slab>();
 
   constructor(limitBytes: number = Number.POSITIVE_INFINITY) {
@@ -142,14 +142,14 @@ export class StoreMemory {
   /** Allocates a zeroed index table. */
   takeTable(slots: number): Int32Array {
     this.count(slots * slotBytes);
-    const roomy = this.#roomy[sizeOf(slots)];
-    if (roomy === undefined) return new Int32Array(slots * 2);
-    const slab = roomy.at(-1) ?? this.#openSlab(roomy);
+    const partialSlabs = this.#partialSlabs[sizeOf(slots)];
+    if (partialSlabs === undefined) return new Int32Array(slots * 2);
+    const slab = partialSlabs.at(-1) ?? this.#openSlab(partialSlabs);
     const { block, free } = slab;
     const at = block.byteOffset + slab.cut * slots * slotBytes;
     const table = free.pop() ?? new Int32Array(block.buffer, at, slots * 2);
     if (slab.used++ === slab.cut) slab.cut++;
-    if (slab.used === tablesIn(slots)) roomy.pop();
+    if (slab.used === tablesIn(slots)) partialSlabs.pop();
     this.#roomBytes -= table.byteLength;
     return table.fill(0);
   }
@@ -157,16 +157,16 @@ export class StoreMemory {
   giveTable(table: Int32Array): void {
     this.#usedBytes -= table.byteLength;
     const slots = table.length / 2;
-    const roomy = this.#roomy[sizeOf(slots)];
-    if (roomy === undefined) return;
+    const partialSlabs = this.#partialSlabs[sizeOf(slots)];
+    if (partialSlabs === undefined) return;
     const place = this.#placeOf(table);
     const from = place - (place % blockBytesMax);
     const slab = this.#slabs.get(from)!;
     slab.free.push(table);
     this.#roomBytes += table.byteLength;
-    if (slab.used-- === tablesIn(slots)) roomy.push(slab);
+    if (slab.used-- === tablesIn(slots)) partialSlabs.push(slab);
     if (slab.used > 0) return;
-    roomy.splice(roomy.indexOf(slab), 1);
+    partialSlabs.splice(partialSlabs.indexOf(slab), 1);
     this.#slabs.delete(from);
     this.#roomBytes -= blockBytesMax;
     this.#give(largest, slab.block);
@@ -216,10 +216,10 @@ export class StoreMemory {
     this.#give(size + 1, Buffer.from(block.buffer, from, 4 * length));
   }
 
-  #openSlab(roomy: Slab[]): Slab {
+  #openSlab(partialSlabs: Slab[]): Slab {
     const slab: Slab = { block: this.#block(largest), free: [], cut: 0, used: 0 };
     this.#slabs.set(this.#placeOf(slab.block), slab);
-    roomy.push(slab);
+    partialSlabs.push(slab);
     this.#roomBytes += blockBytesMax;
     return slab;
   }

@@ -463,14 +463,14 @@ export class PartitionStore {
   /**
    * Exports about `sizeBytes` of records (at least one) in segment format, for {@link apply}. Expired entries
    * are included, and an oversized entry gets an image to itself. The cursor works as in {@link scan}.
-   * `space` must return a buffer of exactly the requested size.
+   * `allocate` must return a buffer of exactly the requested size.
    */
   image(
     cursor: number,
     sizeBytes: number,
-    space: (sizeBytes: number) => Buffer = Buffer.allocUnsafeSlow,
+    allocate: (sizeBytes: number) => Buffer = Buffer.allocUnsafeSlow,
   ): { image: Buffer; next: number } {
-    return imageOf(this.#entries, cursor, sizeBytes, space);
+    return imageOf(this.#entries, cursor, sizeBytes, allocate);
   }
 
   /** Stores the entries of an image, overwriting existing keys. Throws a RangeError if the image is malformed. */

@@ -24,13 +24,13 @@ export const Mark = {
   /** Key and value are in segments of their own. */
   own: 0b100_0000,
   /** The record has spare room at its end, because it is a fragment, whose value often grows. */
-  roomy: 0b1000_0000,
+  padded: 0b1000_0000,
 } as const;
 
 export const versionMax = 2 ** 48 - 1;
 
-/** A roomy record's size is rounded up to a multiple of this. */
-const roomBytes = 256;
+/** A padded record's size is rounded up to a multiple of this. */
+const paddedUnitBytes = 256;
 const shortKeyMax = 0xff;
 const shortValueMax = 0xffff;
 
@@ -40,7 +40,7 @@ export function marksOf(keyLength: number, valueLength: number, expiresAtMs: num
     (keyLength > shortKeyMax || valueLength > shortValueMax ? Mark.long : 0) |
     (expiresAtMs === 0 ? 0 : Mark.expires) |
     (flags === 0 ? 0 : Mark.flags) |
-    ((flags & Flag.fragment) === 0 ? 0 : Mark.roomy)
+    ((flags & Flag.fragment) === 0 ? 0 : Mark.padded)
   );
 }
 
@@ -52,8 +52,8 @@ export function headerBytesOf(marks: number): number {
 export function recordBytesOf(marks: number, keyLength: number, valueLength: number): number {
   const sizeBytes = headerBytesOf(marks) + keyLength + valueLength;
   // A record that only lists its segments needs no room to grow.
-  const isRoomy = (marks & (Mark.roomy | Mark.own)) === Mark.roomy;
-  return isRoomy ? (sizeBytes + roomBytes - 1) & -roomBytes : (sizeBytes + 3) & ~3;
+  const isPadded = (marks & (Mark.padded | Mark.own)) === Mark.padded;
+  return isPadded ? (sizeBytes + paddedUnitBytes - 1) & -paddedUnitBytes : (sizeBytes + 3) & ~3;
 }
 
 export function keyLengthAt(bytes: Uint8Array, at: number): number {

@@ -172,11 +172,11 @@ describe("permissions and timeouts", () => {
 
   test("a rebalance that times out names the remaining work and exits with code 1", async () => {
     const stuck = new Cluster(nats.url, ["-platform", "stuck", "--lease", "5m"]);
-    // `a` is the coordinator. Together with `witness`, it can admit `c` while `b` is paused.
+    // `a` is the coordinator. Together with `observer`, it can admit `c` while `b` is paused.
     const a = await stuck.start("a");
     const b = await stuck.start("b");
-    const witness = await stuck.start("witness");
-    await settled([a, b, witness]);
+    const observer = await stuck.start("observer");
+    await settled([a, b, observer]);
     b.signal("SIGSTOP");
     // `c` needs partitions and replicas from the paused node.
     const c = await stuck.spawn("c").serving();

@@ -318,11 +318,11 @@ export function coordinationContract(
         written(await bucket.create("b", bytes("1")));
         const seen = await new Recorder(other).isCurrent();
         seen.watch.pause();
-        const witness = await new Recorder(bucket).isCurrent();
+        const observer = await new Recorder(bucket).isCurrent();
         const second = written(await bucket.update("a", bytes("2"), first));
         written(await bucket.remove("b", written(await bucket.update("b", bytes("2"), first + 1))));
         written(await bucket.update("a", bytes("3"), second));
-        await witness.sees("a=3");
+        await observer.sees("a=3");
         expect(seen.events).toEqual(["a=1", "b=1", "current"]);
         seen.watch.resume();
         await seen.sees("a=3");
@@ -345,11 +345,11 @@ export function coordinationContract(
           lost: () => heard.push("lost"),
           ended: () => heard.push("ended"),
         });
-        const witness = new Recorder(other);
-        await witness.isCurrent();
+        const observer = new Recorder(other);
+        await observer.isCurrent();
         await until(() => heard.length > 0, "the first change");
         await bucket.create("c", bytes("1"));
-        await witness.sees("c=1");
+        await observer.sees("c=1");
         watch.stop();
         await two.close();
         expect(heard).toHaveLength(1);
@@ -447,15 +447,15 @@ export function coordinationContract(
         for (let round = 1; round <= 3; round += 1) {
           written(await bucket.create("a", bytes(String(round))));
           await seen.sees(`a=${round}`);
-          const witness = new Recorder(bucket);
-          await witness.isCurrent();
+          const observer = new Recorder(bucket);
+          await observer.isCurrent();
           await setup.destroyBucket(bucket.name);
           await until(
             () => seen.events.filter((event) => event === "lost").length === round,
             "the data loss is reported again",
           );
-          await witness.sees("lost");
-          witness.watch.stop();
+          await observer.sees("lost");
+          observer.watch.stop();
         }
         expect(seen.events.at(-1)).toBe("lost");
         expect(seen.currents).toBe(1);

@@ -43,7 +43,8 @@ afterEach(async () => {
 });
 
 const owners = (map: PartitionMap): string[] => map.assignments.map((assignment) => assignment.owner);
-const sinces = (map: PartitionMap): number[] => map.assignments.map((assignment) => assignment.since);
+const sinces = (map: PartitionMap): number[] =>
+  map.assignments.map((assignment) => assignment.ownershipEpoch);
 const incarnations = (map: PartitionMap): string[] => map.members.map((member) => member.incarnation);
 const owned = (): number => rings.reduce((sum, ring) => sum + ring.ownedPartitions().length, 0);
 

@@ -40,7 +40,7 @@ async function tokensOf(options: NodeOptions, writes = 1): Promise<string[]> {
   const { map } = cache.node.ring;
   const { version } = (await cache.entry("{invoices}"))!;
   await cache.close();
-  return [lock.token, version, ownershipTokenOf(map, map.assignments[0]!.since)];
+  return [lock.token, version, ownershipTokenOf(map, map.assignments[0]!.ownershipEpoch)];
 }
 
 function expectRising(...rounds: readonly string[][]): void {

@@ -18,7 +18,15 @@ export function describeMap(
   return [`epoch ${epoch}, members ${states.join(", ")}`, ...changed].join("; ");
 }
 
-function describeAssignment({ owner, replicas, incoming, wanted, came, since, wait }: Assignment): string {
+function describeAssignment({
+  owner,
+  replicas,
+  incoming,
+  wanted,
+  came,
+  ownershipEpoch,
+  wait,
+}: Assignment): string {
   const to = incoming === "" ? "" : ` to ${incoming}`;
-  return `${owner || "-"}+${replicas}${to} wants ${wanted} (${came} ${since}${wait ? ", waits" : ""})`;
+  return `${owner || "-"}+${replicas}${to} wants ${wanted} (${came} ${ownershipEpoch}${wait ? ", waits" : ""})`;
 }

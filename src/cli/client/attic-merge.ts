@@ -80,7 +80,7 @@ export class AtticMerge {
 
   async #merge(
     partition: number,
-    { end: { origin, born }, exported }: PartitionSnapshot,
+    { end: { origin, born: tokenEpoch }, exported }: PartitionSnapshot,
     { attic, atMs, clockOffsetMs }: SavedPartition,
     entries: readonly AtticEntry[],
   ): Promise<boolean> {
@@ -94,7 +94,7 @@ export class AtticMerge {
     const send = async (batch: readonly PlannedWrite[], progress: Progress): Promise<boolean> => {
       const logging = replica && { log: { text: log.encode(replica, progress), version: log.version } };
       const content = await this.#contentOf(batch, nowMs);
-      const reply = await importer.merge({ partition, born, ...logging, ...content }, nowMs);
+      const reply = await importer.merge({ partition, born: tokenEpoch, ...logging, ...content }, nowMs);
       if (!reply.applied) return false;
       log.written(reply.version);
       for (const [i, { entry }] of batch.entries()) {

@@ -9,7 +9,7 @@ const page = { cursor: "number", count: "number" } as const;
 /** `seed` is a random number from 0 to 1. */
 const sample = { count: "number", seed: "number" } as const;
 /** A `Version` of an entry. */
-const version = { since: "number", lsn: "number" } as const;
+const version = { tokenEpoch: "number", lsn: "number" } as const;
 
 const putNumbers = {
   expiry: "number",
@@ -246,7 +246,7 @@ export const operationFields = {
   limit: { sizeBytes: "number" },
   /** Both event names, or neither. */
   label: { ifWritten: "value?", ifDeleted: "value?" },
-  logRestore: { version: "number", born: "number", log: "value" },
+  logRestore: { version: "number", tokenEpoch: "number", log: "value" },
   stage: { flags, offset: "number", page: "value" },
   swap: { count: "number", expiry: "number" },
 } as const satisfies Readonly<Record<string, Fields>>;

@@ -16,11 +16,11 @@ export class AbsentKeys {
 
   /** Stays the same until the key is written. It is negative, unlike the version of an entry. */
   versionOf(hash: number, nextLsn: number): number {
-    const since = this.#recent.get(hash) ?? this.#older.get(hash) ?? nextLsn;
+    const sinceLsn = this.#recent.get(hash) ?? this.#older.get(hash) ?? nextLsn;
     if (this.#recent.size >= keysMax) this.#rotate();
-    this.#recent.set(hash, since);
+    this.#recent.set(hash, sinceLsn);
     this.isEmpty = false;
-    return -since;
+    return -sinceLsn;
   }
 
   written(hash: number): void {

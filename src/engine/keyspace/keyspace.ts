@@ -132,30 +132,35 @@ export class Keyspace {
   keepsValues = false;
   /** Whether the partition's changes are reported to watchers. */
   isWatched = false;
-  readonly #born: number;
+  readonly #dataEpoch: number;
   #isFollowed = false;
   /** The result of the last {@link read}. */
   readonly #value = new Span();
   #ref = 0;
 
-  constructor(store: PartitionStore, born = 0, ownershipEpoch = born, readers?: Keyspace["readers"]) {
+  constructor(
+    store: PartitionStore,
+    dataEpoch = 0,
+    ownershipEpoch = dataEpoch,
+    readers?: Keyspace["readers"],
+  ) {
     this.store = store;
-    this.#born = born;
+    this.#dataEpoch = dataEpoch;
     this.ownershipEpoch = ownershipEpoch;
     this.readers = readers;
   }
 
-  /** `Partition.born` as a token epoch, which is the first part of every version. LSNs may restart when it changes. */
-  get born(): number {
-    return this.#born + (this.host?.tokenBase?.() ?? 0);
+  /** The partition's data epoch as a token epoch, which is the first part of every version. LSNs may restart when it changes. */
+  get tokenEpoch(): number {
+    return this.#dataEpoch + (this.host?.tokenBase?.() ?? 0);
   }
 
   /**
-   * The LSNs that a version's text has carried into its token epoch `since`, which takes trillions of writes. NaN if
-   * the version predates {@link born}, so that it matches no entry.
+   * The LSNs that a version's text has carried into its `tokenEpoch`, which takes trillions of writes. NaN if
+   * the version predates {@link tokenEpoch}, so that it matches no entry.
    */
-  carriedLsns(since: number): number {
-    return since < this.born ? Number.NaN : ((since - this.born) * countsPerEpoch) / 2;
+  carriedLsns(tokenEpoch: number): number {
+    return tokenEpoch < this.tokenEpoch ? Number.NaN : ((tokenEpoch - this.tokenEpoch) * countsPerEpoch) / 2;
   }
 
   /** Starts a request. `version` is the LSN that it gets if it changes anything. */
@@ -500,12 +505,14 @@ export class Keyspace {
     return this.store.hash(key);
   }
 
-  /** An unsaved entry is stale if it predates {@link born}, because the partition may have lost a later write of its key. */
+  /** An unsaved entry is stale if it predates {@link tokenEpoch}, because the partition may have lost a later write of its key. */
   #entryAt(ref: number, key: Key): Entry {
     const { access } = this.store;
     const entry = new Entry(access.entry(ref), access.isStale(ref, this.nowMs));
-    const isUnsaved = (entry.flags & Flag.exempt) !== 0 && isBackedKey(key);
-    return isUnsaved && entry.extension.writtenSince < this.born ? new Entry(access.entry(ref), true) : entry;
+    const isUnsaved = (entry.flags & Flag.unsaved) !== 0 && isBackedKey(key);
+    return isUnsaved && entry.extension.writtenTokenEpoch < this.tokenEpoch
+      ? new Entry(access.entry(ref), true)
+      : entry;
   }
 
   #readFlagged(key: Key): Span {

@@ -41,7 +41,7 @@ test("the builders of hot paths agree with the declared fields", () => {
   expect(setOf(key, a, 5, 1)).toEqual(operation(Code.set, [key], { flags: 1, value: a, expiry: 5 }));
 
   const times = { expiry: 1, staleMs: 2, idleMs: 3, plainBytes: 4 };
-  const fields = { ...times, entryFlags: 256, since: 0, lsn: 0, value: a, tags: [c] };
+  const fields = { ...times, entryFlags: 256, tokenEpoch: 0, lsn: 0, value: a, tags: [c] };
   const put = { ...times, flags: 256, tags: [c] };
   expect(putOf(key, a, put)).toEqual(operation(Code.put, [key], fields));
   expect(putOf(key, a, { ...put, if: { value: b } })).toEqual(
@@ -49,8 +49,8 @@ test("the builders of hot paths agree with the declared fields", () => {
   );
   for (const code of [Code.putInTurn, Code.putUnsaved]) {
     const isUnsaved = code === Code.putUnsaved;
-    expect(putOf(key, a, { ...put, if: { since: 6, lsn: 7 }, turn: 8, isUnsaved })).toEqual(
-      operation(code, [key], { ...fields, flags: 4, since: 6, lsn: 7, turn: 8 }),
+    expect(putOf(key, a, { ...put, if: { tokenEpoch: 6, lsn: 7 }, turn: 8, isUnsaved })).toEqual(
+      operation(code, [key], { ...fields, flags: 4, tokenEpoch: 6, lsn: 7, turn: 8 }),
     );
   }
 

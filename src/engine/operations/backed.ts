@@ -1,6 +1,6 @@
 /**
  * The operations of backed caches: see `docs/contributing/internals/backed-caches.md`. An entry is *unsaved* while it has
- * `Flag.exempt`. Its extension has the version of its last write, which stays the same when the entry is marked as saved.
+ * `Flag.unsaved`. Its extension has the version of its last write, which stays the same when the entry is marked as saved.
  */
 import type { Listing, UnsavedList } from "../../storage/backed/unsaved-index.ts";
 import { backedNameOf } from "../../storage/databases.ts";
@@ -66,7 +66,7 @@ function storeUnsaved(
   const extension = {
     ...noExtension,
     storedAtMs: listing?.sinceMs ?? Math.floor(keyspace.nowMs),
-    writtenSince: keyspace.born,
+    writtenTokenEpoch: keyspace.tokenEpoch,
     writtenAt: keyspace.version,
     writtenUs: keyspace.host?.nextWriteUs?.(afterUs) ?? 0,
     deletedUs: listing === undefined ? 0 : before!.extension[isNegative(before!) ? "writtenUs" : "deletedUs"],
@@ -74,10 +74,10 @@ function storeUnsaved(
     tags: [unrestorableTagBytes],
     isLoaded: true,
   };
-  keyspace.setFlagged(key, flaggedBytes((flags & givenFlags) | Flag.exempt, extension, value), 0);
+  keyspace.setFlagged(key, flaggedBytes((flags & givenFlags) | Flag.unsaved, extension, value), 0);
   return [
     1,
-    keyspace.born,
+    keyspace.tokenEpoch,
     keyspace.version,
     0,
     noticeOf(keyspace),
@@ -101,17 +101,18 @@ export interface UnsavedPutResult extends PutResult {
 /** Decodes the result of {@link putUnsaved} and {@link addUnsaved}. */
 export function unsavedPutResultOf(result: Result): UnsavedPutResult {
   type Fields = readonly [number, number, number, number?, number?, number?, Found["times"]?];
-  const [stored, since, lsn, isContended, notice, sum, times] = result as Fields;
-  return { stored: stored === 1, since, lsn, isContended: isContended === 1, notice, sum, times };
+  const [stored, tokenEpoch, lsn, isContended, notice, sum, times] = result as Fields;
+  return { stored: stored === 1, tokenEpoch, lsn, isContended: isContended === 1, notice, sum, times };
 }
 
 const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
   const plainBytes = numbers[At.putUnsaved.plainBytes]!;
   const entryFlags = numbers[At.putUnsaved.entryFlags]!;
-  const since = numbers[At.putUnsaved.since]!;
+  const tokenEpoch = numbers[At.putUnsaved.tokenEpoch]!;
   const lsn = numbers[At.putUnsaved.lsn]!;
   const before = keyspace.peekAny(keys[0]!);
-  const isUnchanged = before?.isStale === false && before.writtenAt === lsn + keyspace.carriedLsns(since);
+  const isUnchanged =
+    before?.isStale === false && before.writtenAt === lsn + keyspace.carriedLsns(tokenEpoch);
   if ((flags & PutFlag.ifVersion) !== 0 && !isUnchanged) return [0, 0, 0];
   if ((flags & PutFlag.ifAbsent) !== 0 && before !== undefined && !isNegative(before)) return [0, 0, 0];
   const { buffer: value } = values[At.putUnsaved.value]!;
@@ -220,7 +221,7 @@ export const claimUnsaved: Execute = (keyspace, { numbers, values, flags }) => {
     const entry = keyspace.peekAny(key)!;
     entries.push([
       spanOf(key.buffer),
-      entry.extension.writtenSince,
+      entry.extension.writtenTokenEpoch,
       Number(hasFailed),
       resultOf(keyspace, entry),
       listing.firstUs,
@@ -244,9 +245,9 @@ export function claimedPageOf(results: Result, partition: number): ClaimedPage {
   const [[ownershipEpoch, after, upTo, skipped, all]] = results as [
     [number, number, number, number, Claimed[]],
   ];
-  const entries = all.map(([key, since, hasFailed, result, firstUs = 0]) => {
+  const entries = all.map(([key, tokenEpoch, hasFailed, result, firstUs = 0]) => {
     const found = copyOfFound(foundOf(result)!);
-    const write = { ...found, version: { since, lsn: found.version.lsn } };
+    const write = { ...found, version: { tokenEpoch, lsn: found.version.lsn } };
     return { key: Buffer.from(key.buffer), partition, write, hasFailed: hasFailed === 1, firstUs };
   });
   const next = after === 0 ? undefined : { partition, ownershipEpoch, after, upTo };
@@ -254,20 +255,20 @@ export function claimedPageOf(results: Result, partition: number): ClaimedPage {
 }
 
 /** `expiry` is that of the saved entry. */
-export function markSavedOf(key: Uint8Array, { since, lsn }: Version, expiry: number): Operation {
-  return operation(Code.markSaved, [key], { since, lsn, expiry });
+export function markSavedOf(key: Uint8Array, { tokenEpoch, lsn }: Version, expiry: number): Operation {
+  return operation(Code.markSaved, [key], { tokenEpoch, lsn, expiry });
 }
 
 /** Returns 1 if the entry was unsaved and had that version. */
 export const markSaved: Execute = (keyspace, { keys, numbers }) => {
   const key = keys[0]!;
-  const since = numbers[At.markSaved.since]!;
+  const tokenEpoch = numbers[At.markSaved.tokenEpoch]!;
   const lsn = numbers[At.markSaved.lsn]!;
   const expiry = numbers[At.markSaved.expiry]!;
   const entry = keyspace.peekAny(key);
   if (!isUnsaved(entry)) return 0;
   const { extension, flags, stored, isStale } = entry;
-  if (extension.writtenSince !== since || extension.writtenAt !== lsn) {
+  if (extension.writtenTokenEpoch !== tokenEpoch || extension.writtenAt !== lsn) {
     listOf(keyspace, key)!.savedEarlier(key.latin1);
     return 0;
   }
@@ -277,7 +278,7 @@ export const markSaved: Execute = (keyspace, { keys, numbers }) => {
   else
     keyspace.setFlagged(
       key,
-      flaggedBytes(flags & ~Flag.exempt, { ...extension, writtenUs: 0 }, stored),
+      flaggedBytes(flags & ~Flag.unsaved, { ...extension, writtenUs: 0 }, stored),
       expiryAt(expiry, keyspace.nowMs),
     );
   return 1;
@@ -307,7 +308,7 @@ export const forgetSaved: Execute = (keyspace, { keys }) => {
 };
 
 function isUnsaved(entry: Entry | undefined): entry is Entry {
-  return entry !== undefined && (entry.flags & Flag.exempt) !== 0;
+  return entry !== undefined && (entry.flags & Flag.unsaved) !== 0;
 }
 
 function listOf({ store }: Keyspace, key: Key): UnsavedList | undefined {

@@ -3,7 +3,8 @@ import { operationFields } from "../arguments/fields.ts";
 import type { Fields } from "../arguments/layout.ts";
 import { operationTable } from "./table.ts";
 
-const putInTurn = "flags expiry staleMs idleMs plainBytes entryFlags since lsn turn value expected? tags[]";
+const putInTurn =
+  "flags expiry staleMs idleMs plainBytes entryFlags tokenEpoch lsn turn value expected? tags[]";
 
 /** What released versions send and expect. Add a row for a new operation, and never change one. */
 const released: readonly (readonly [code: number, name: string, form: string, fields: string])[] = [
@@ -38,7 +39,7 @@ const released: readonly (readonly [code: number, name: string, form: string, fi
     30,
     "put",
     "fnnnnnnnv",
-    "flags expiry staleMs idleMs plainBytes entryFlags since lsn value expected? tags[]",
+    "flags expiry staleMs idleMs plainBytes entryFlags tokenEpoch lsn value expected? tags[]",
   ],
   [31, "find", "o", "flags"],
   [32, "outdate", "", ""],
@@ -107,7 +108,7 @@ const released: readonly (readonly [code: number, name: string, form: string, fi
   [115, "move", "", ""],
   [120, "label", "v", "ifWritten? ifDeleted?"],
   [125, "describe", "n", "valueBytes states?"],
-  [126, "logRestore", "nnv", "version born log"],
+  [126, "logRestore", "nnv", "version tokenEpoch log"],
   [127, "countCalls", "n", "expiry calls windowId windowMs? startAgeMs? agesMs[]"],
   [130, "invalidateTags", "fv", "flags tags[]"],
   [131, "openWindow", "n", "id deadlineMs selectors[]"],
@@ -115,10 +116,10 @@ const released: readonly (readonly [code: number, name: string, form: string, fi
   [133, "inPartitions", "v", "bitmap"],
   [134, "takeTurn", "n", "ticket lifeMs waitMs"],
   [135, "putInTurn", "fnnnnnnnnv", putInTurn],
-  [136, "endTurn", "n", "ticket since lsn"],
+  [136, "endTurn", "n", "ticket tokenEpoch lsn"],
   [137, "putUnsaved", "fnnnnnnnnv", putInTurn],
   [138, "claimUnsaved", "fnnnnvn", "flags ownershipEpoch after upTo count name untilUs?"],
-  [139, "markSaved", "n", "since lsn expiry"],
+  [139, "markSaved", "n", "tokenEpoch lsn expiry"],
   [140, "markFailed", "v", "message"],
   [141, "forgetSaved", "", ""],
   [142, "addUnsaved", "n", "delta"],

@@ -72,15 +72,21 @@ export const putInTurn: Execute = inTurn(put);
 
 /** The result is 1 if the entry still has the version, or is still missing. */
 export function endTurnOf(key: Uint8Array, ticket: number, version: Version | undefined): Operation {
-  return operation(Code.endTurn, [key], { ticket, since: version?.since ?? 0, lsn: version?.lsn ?? 0 });
+  return operation(Code.endTurn, [key], {
+    ticket,
+    tokenEpoch: version?.tokenEpoch ?? 0,
+    lsn: version?.lsn ?? 0,
+  });
 }
 
 export const endTurn: Execute = (keyspace, { keys, numbers }) => {
   const ticket = numbers[At.endTurn.ticket]!;
-  const since = numbers[At.endTurn.since]!;
+  const tokenEpoch = numbers[At.endTurn.tokenEpoch]!;
   const lsn = numbers[At.endTurn.lsn]!;
   const name = nameOf(keys[0]!);
   if (keyspace.turns.holderOf(name) === ticket) keyspace.turns.pass(name);
   const entry = keyspace.peekAny(keys[0]!);
-  return Number(entry === undefined ? lsn === 0 : entry.writtenAt === lsn && since === keyspace.born);
+  return Number(
+    entry === undefined ? lsn === 0 : entry.writtenAt === lsn && tokenEpoch === keyspace.tokenEpoch,
+  );
 };

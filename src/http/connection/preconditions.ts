@@ -15,11 +15,11 @@ const entityTag = /(?:W\/)?"[^"\s]*"/g;
 
 /** Builds the ETag from the result of `Code.version`. Undefined if there is no entry. Throws NOT_READY. */
 export function etagOf(service: CacheService, version: Result): string | undefined {
-  const [lsn, since = 0] = version as readonly number[];
+  const [lsn, tokenEpoch = 0] = version as readonly number[];
   if (lsn === 0) return undefined;
   // Versions start over in a new cluster, while clients keep their tags.
   const cluster = service.sign("etag")[0]!.toString("hex", 0, 4);
-  return `"${cluster}-${since}-${lsn}"`;
+  return `"${cluster}-${tokenEpoch}-${lsn}"`;
 }
 
 export function isConditional({ headers }: IncomingMessage): boolean {

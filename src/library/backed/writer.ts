@@ -116,11 +116,17 @@ export class Writer<V> {
         result = await attempt();
       }
       if (!result.stored) return result;
-      const { notice, since, lsn, times } = result;
+      const { notice, tokenEpoch, lsn, times } = result;
       unsaved.latestWriteUs = Math.max(unsaved.latestWriteUs, times?.[0] ?? 0);
       if (notice === PutNotice.saveNow || unsaved.isStopping) {
         const { bytes: value, flags, plainBytes } = encodedOf(result);
-        const saving = saveWrite(scope, name, { value, flags, plainBytes, version: { since, lsn }, times });
+        const saving = saveWrite(scope, name, {
+          value,
+          flags,
+          plainBytes,
+          version: { tokenEpoch, lsn },
+          times,
+        });
         saving.catch(() => this.saver.written(key));
         await scope.within(saving, { ...call, timeout: scope.timeoutMsOf(call) / 1_000 }, "unknown");
       } else this.saver.written(key);

@@ -187,12 +187,12 @@ export class OwnLoad<V> {
     const { bytes, plainBytes } = encoded;
     // Negative entries are never exempt from eviction.
     const isExempt = policy.evict === false && value !== undefined;
-    const { stored, since } = await this.#loads.complete(
+    const { stored, tokenEpoch } = await this.#loads.complete(
       key,
       putOf(key, bytes, { ...put, tags, flags, plainBytes, token, basis, isDated: true, isExempt }),
     );
     this.#isConfirmed = stored;
-    this.isOldValueHandled = stored || since !== 0;
+    this.isOldValueHandled = stored || tokenEpoch !== 0;
     return loadedEntryOf({ bytes, flags, plainBytes }, basis, tags);
   }
 
@@ -265,7 +265,7 @@ export class OwnLoad<V> {
 const noValue: Encoded = { bytes: Buffer.alloc(0), flags: 0, plainBytes: 0 };
 
 function loadedEntryOf({ bytes, flags, plainBytes }: Encoded, basis: Basis, tags: readonly Buffer[]): Found {
-  const version = { since: 0, lsn: 0 };
+  const version = { tokenEpoch: 0, lsn: 0 };
   const times = { ttlMs: 0, ageMs: 0, lifeMs: 0, idleMs: 0, staleMs: 0 };
   return { value: bytes, flags, plainBytes, version, isStale: basis === Basis.stale, tags, ...times };
 }

@@ -165,7 +165,7 @@ export class SharedLoads {
   async removeIfUnchanged(key: Buffer, { version }: Found): Promise<void> {
     if (await this.#sendGuarded(key, removalOf(key, version), wasRemoved)) return;
     // Retry in case the entry is stale: a version guard sees a stale entry as missing, with LSN 0.
-    await this.#sendGuarded(key, removalOf(key, { since: version.since, lsn: 0 }), wasRemoved);
+    await this.#sendGuarded(key, removalOf(key, { tokenEpoch: version.tokenEpoch, lsn: 0 }), wasRemoved);
   }
 
   async remove(key: Buffer): Promise<void> {

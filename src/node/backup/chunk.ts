@@ -33,7 +33,7 @@ export interface ExportEnd {
   readonly lsn: number;
   readonly entries: number;
   readonly origin: Origin;
-  /** See `Keyspace.born`. */
+  /** The partition's `Keyspace.tokenEpoch`, under its name on the wire. */
   readonly born: number;
 }
 

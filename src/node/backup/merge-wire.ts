@@ -2,7 +2,7 @@
 
 export interface MergeRequest {
   readonly partition: number;
-  /** The `Keyspace.born` of the export that the write was planned on. */
+  /** The token epoch of the export that the write was planned on, under its name on the wire. */
   readonly born: number;
   /** The current time on the clock that the entries' expiry times refer to. */
   readonly nowMs: number;

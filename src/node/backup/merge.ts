@@ -19,18 +19,18 @@ const notApplied: MergeReply = { applied: false, version: 0, changed: [] };
 
 /** Rejects with a RangeError, before any write, if the request is malformed. */
 export async function mergeImage(service: ImportTarget, request: MergeRequest): Promise<MergeReply> {
-  const { born, log, partition, staged } = request;
+  const { born: tokenEpoch, log, partition, staged } = request;
   const entries = checkedEntriesOf(request.image);
   const fits = (entry: BackupEntry): boolean =>
     service.owner(entry.key).partition === partition && isPart(entry) === (staged !== undefined);
   if (partition >= service.partitionCount || !entries.every(fits) || (staged && entries.length !== 1))
     throw new RangeError("the entries don't match the request");
-  const logging = log === undefined ? [] : [logRestoreOf(Buffer.from(log.text), log.version, born)];
+  const logging = log === undefined ? [] : [logRestoreOf(Buffer.from(log.text), log.version, tokenEpoch)];
   // Each round that fails leaves out at least one more key.
   for (let pending = entries; ;) {
     const writes = await writesOf(service, pending, request);
     if (writes === undefined) return notApplied;
-    const guards = [...guardOf(pending, born), ...writes.guards];
+    const guards = [...guardOf(pending, tokenEpoch), ...writes.guards];
     const parts = [...guards, ...logging, ...writes.changes];
     const results =
       parts.length === 0 ? [] : ((await execute(service, atomicBatchOf(parts, partition))) as Result[]);
@@ -39,15 +39,15 @@ export async function mergeImage(service: ImportTarget, request: MergeRequest): 
       const changed = entries.flatMap((entry, i) => (written.has(entry) ? [] : [i]));
       return { applied: true, version: log ? (results[guards.length] as number) : 0, changed };
     }
-    const unchanged = await unchangedOf(service, pending, born);
+    const unchanged = await unchangedOf(service, pending, tokenEpoch);
     if (unchanged === undefined || unchanged.length === pending.length) return notApplied;
     pending = unchanged;
   }
 }
 
-function guardOf(entries: readonly BackupEntry[], born: number): Operation[] {
+function guardOf(entries: readonly BackupEntry[], tokenEpoch: number): Operation[] {
   if (entries.length === 0) return [];
-  const versions = [...entries.map(({ version }) => version), born];
+  const versions = [...entries.map(({ version }) => version), tokenEpoch];
   return [operation(Code.guard, keysOf(entries), { versions })];
 }
 
@@ -55,13 +55,15 @@ function guardOf(entries: readonly BackupEntry[], born: number): Operation[] {
 async function unchangedOf(
   service: ImportTarget,
   entries: readonly BackupEntry[],
-  born: number,
+  tokenEpoch: number,
 ): Promise<BackupEntry[] | undefined> {
   if (entries.length === 0) return [];
   const [versions] = (await execute(service, atomicBatchOf([operation(Code.version, keysOf(entries))]))) as [
     number[],
   ];
-  return versions.at(-1) === born ? entries.filter(({ version }, i) => versions[i] === version) : undefined;
+  return versions.at(-1) === tokenEpoch
+    ? entries.filter(({ version }, i) => versions[i] === version)
+    : undefined;
 }
 
 /** Undefined if the staging key is incomplete. */

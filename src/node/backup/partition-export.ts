@@ -91,11 +91,11 @@ export class PartitionExport implements Follower {
 
   /** Returns the end marker if the chunks so far add up to the partition's current state. */
   #end(): Pick<Chunk, "end"> {
-    const { data, born } = this.owned;
+    const { data, tokenEpoch } = this.owned;
     const { lsn, store } = data;
     if (this.#cursor < cursorEnd || this.#changed.size > 0) return {};
     if (store.invalidations.last !== 0 && !this.#hasInvalidations) return {};
     // The last chunk is held back until this write is committed.
-    return { end: { lsn, entries: store.size, origin: originOf(data, lsn), born } };
+    return { end: { lsn, entries: store.size, origin: originOf(data, lsn), born: tokenEpoch } };
   }
 }

@@ -22,7 +22,9 @@ export function isExpired(entry: BackupEntry | SplitCollection, nowMs: number): 
 /** The database may have a newer value than a file, so such an entry is never restored. */
 export function isUnsaved(entry: BackupEntry | SplitCollection): boolean {
   return (
-    !(entry instanceof SplitCollection) && (entry.flags & Flag.exempt) !== 0 && isBackedKey(spanOf(entry.key))
+    !(entry instanceof SplitCollection) &&
+    (entry.flags & Flag.unsaved) !== 0 &&
+    isBackedKey(spanOf(entry.key))
   );
 }
 

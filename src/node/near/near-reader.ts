@@ -226,7 +226,7 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
   /** A sponsor that has joined after a takeover lacks the new owner's note, but is known only from a later map. */
   #mapChanged(map: PartitionMap, previous: PartitionMap): void {
     const hasMoved = (partition: number): boolean =>
-      map.assignments[partition]!.since !== previous.assignments[partition]?.since;
+      map.assignments[partition]!.ownershipEpoch !== previous.assignments[partition]?.ownershipEpoch;
     this.dropPartitions([...map.assignments.keys()].filter(hasMoved));
     for (const [incarnation, source] of this.#sources) {
       if (isListedAlive(map, source.owner)) continue;

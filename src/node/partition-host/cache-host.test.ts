@@ -29,7 +29,7 @@ let map: PartitionMap;
 /** Changes the map's only assignment. */
 function becomes(change: Partial<Assignment>): Assignment {
   const epoch = map.epoch + 1;
-  const assignment: Assignment = { ...map.assignments[0]!, term: epoch, since: epoch, ...change };
+  const assignment: Assignment = { ...map.assignments[0]!, term: epoch, ownershipEpoch: epoch, ...change };
   map = { ...map, epoch, assignments: [assignment] };
   return assignment;
 }
@@ -104,7 +104,10 @@ describe("a partition that was handed over", () => {
 });
 
 test.each([
-  ["its owner drops", (assignment: Assignment) => ({ replicas: ["c"], since: assignment.since })],
+  [
+    "its owner drops",
+    (assignment: Assignment) => ({ replicas: ["c"], ownershipEpoch: assignment.ownershipEpoch }),
+  ],
   ["a new owner doesn't list", () => ({ owner: "c", replicas: ["b"] })],
 ])("a replica that %s is deleted and its memory is freed", (_, change) => {
   map = { ...map, members: [member("a")] };
@@ -119,10 +122,10 @@ test.each([
 
 test("a replica removed from the map is kept until its owner confirms, because the map may predate the sync", async () => {
   map = { ...map, members: [member("a"), member("b")] };
-  const { since } = becomes({ owner: "b", replicas: ["a"], came: "handover" });
+  const { ownershipEpoch } = becomes({ owner: "b", replicas: ["a"], came: "handover" });
   const data = { store: testStores().create(), dedupRecords: new DedupRecords() };
   const replica = Object.assign(
-    new Replica({ ...data, history: undefined }, since, member("b").incarnation, 1),
+    new Replica({ ...data, history: undefined }, ownershipEpoch, member("b").incarnation, 1),
     {
       isComplete: true,
     },
@@ -133,7 +136,7 @@ test("a replica removed from the map is kept until its owner confirms, because t
     saved: new Map([[0, replica]]),
   });
   other.mapChanged();
-  becomes({ replicas: [], since });
+  becomes({ replicas: [], ownershipEpoch });
   other.mapChanged();
   await runtime.advance(5_000);
   expect(other.replicaStats().complete).toBe(1);

@@ -88,7 +88,7 @@ export interface HostEvents {
 
 export interface ReplicaState {
   /** The ownership epoch of the owner that holds this data, or that the replica follows. */
-  readonly since: number;
+  readonly ownershipEpoch: number;
   /** The LSN of the last applied write. */
   readonly lsn: number;
   /** See `PartitionStore.digest`. */
@@ -130,14 +130,17 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       stores,
       saver,
       refuses: (partition) => !ring.acceptsReplicas || ring.holds(partition),
-      since: (partition) => ring.map.assignments[partition]?.since ?? 0,
+      ownershipEpoch: (partition) => ring.map.assignments[partition]?.ownershipEpoch ?? 0,
       self: () => ring.incarnation,
       runtime,
       aheadMs: (incarnation) => ring.aheadMs(incarnation),
       completed: (sequence, answer) => this.emit("completed", sequence, answer),
-      needs: (partition, since, session) => {
+      needs: (partition, ownershipEpoch, session) => {
         const owned = partitions.find(partition);
-        return owned?.since !== since || owned.streams.some((stream) => stream.session === session);
+        return (
+          owned?.ownershipEpoch !== ownershipEpoch ||
+          owned.streams.some((stream) => stream.session === session)
+        );
       },
       ancestry: (partition) =>
         ring.serves(partition) ? ancestryOf(partitions.get(partition).data) : undefined,
@@ -252,12 +255,12 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   replica(partition: number): ReplicaState | undefined {
     const owned = this.#options.partitions.find(partition);
     if (owned !== undefined) {
-      const { since, data } = owned;
-      return { since, lsn: data.lsn, digest: () => data.store.digest() };
+      const { ownershipEpoch, data } = owned;
+      return { ownershipEpoch, lsn: data.lsn, digest: () => data.store.digest() };
     }
     const replica = this.#replicas.get(partition);
     if (replica?.isComplete !== true || replica.isRetained) return undefined;
-    return { since: replica.since, lsn: replica.lsn, digest: () => replica.store.digest() };
+    return { ownershipEpoch: replica.ownershipEpoch, lsn: replica.lsn, digest: () => replica.store.digest() };
   }
 
   /** The largest backlog of unacknowledged bytes on any replica link. */
@@ -294,12 +297,17 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       partitions.lost([partition]);
     }
     if (!wanted) discard(replica);
-    const data = dataToOwn(wanted ? replica : undefined, assignment.since, stores, saver !== undefined);
+    const data = dataToOwn(
+      wanted ? replica : undefined,
+      assignment.ownershipEpoch,
+      stores,
+      saver !== undefined,
+    );
     const tail = wanted ? (replica?.tail ?? []) : [];
     const owned = new OwnedPartition(
       this.#host,
       partition,
-      assignment.since,
+      assignment.ownershipEpoch,
       data,
       tail,
       readers.of(partition, data.store),
@@ -452,7 +460,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       if (how === "taken" && this.#replicas.preserve(partition) === undefined)
         this.#replicas.delete(partition);
     } else if (owned !== undefined && how === "handed" && named) {
-      this.#replicas.keep(partition, formerOwnerReplicaOf(owned.data, owned.since));
+      this.#replicas.keep(partition, formerOwnerReplicaOf(owned.data, owned.ownershipEpoch));
       this.emit("handed", partition, visible!);
     } else {
       this.#replicas.delete(partition);

@@ -64,13 +64,13 @@ export class WindowHandover {
    * Without a handover, the previous owner's windows are unknown. The partition gets a window of its own, until their
    * removals have ended or been renewed here.
    */
-  activated({ partition, since, data }: OwnedPartition): void {
+  activated({ partition, ownershipEpoch, data }: OwnedPartition): void {
     const { config, map } = this.#ring;
     const { came } = map.assignments[partition]!;
     if (came === "handover") return;
     // If the whole cluster is starting, no outdated entry is left, or no caller of an earlier removal.
     const isStart = came === "empty" || (data.isRetained === true && this.#ring.clients.length === 0);
-    if (isStart && map.assignments.every((other) => other.since >= since)) return;
+    if (isStart && map.assignments.every((other) => other.ownershipEpoch >= ownershipEpoch)) return;
     this.windows.open(takeoverIdOf(partition), config.requestDeadlineMs + windowGraceMs, [partition]);
   }
 

@@ -68,23 +68,30 @@ export interface OwnerHost extends KeyspaceHost {
   internalError(thrown: unknown, partition: number): void;
 }
 
+export interface SubmitOptions {
+  /** Identifies a write that its router may resend. */
+  readonly dedupRecord?: DedupRecord | undefined;
+  /** The caller has already checked that there is enough memory. */
+  readonly isAdmitted?: boolean;
+  /** The request comes from a hook. No client sees the result, so it is answered at once, and a read renews no idle timeout. */
+  readonly isHook?: boolean;
+}
+
+const noSubmitOptions: SubmitOptions = {};
+
 /** How a request that `submit` has accepted is executed. */
-interface Execution {
+interface Execution extends SubmitOptions {
   /** The time on the partition's clock. */
   readonly nowMs: number;
-  readonly dedupRecord: DedupRecord | undefined;
-  /** The caller has already checked that there is enough memory. */
-  readonly isAdmitted: boolean;
   /** The slot lock that the request's transaction holds. */
   readonly lock: SlotLock | undefined;
   /** The reply doesn't wait for replicas, because the transaction hides it until a renewal with `TokenFlag.commit`. */
   readonly commitsLater: boolean;
-  readonly isHook: boolean;
 }
 
 export class OwnedPartition implements StreamOwner {
   readonly partition: number;
-  readonly since: number;
+  readonly ownershipEpoch: number;
   readonly data: Partition;
   /**
    * Keys whose last write arrived while this node was a replica, and may be missing on other replicas. Used
@@ -127,27 +134,27 @@ export class OwnedPartition implements StreamOwner {
   constructor(
     host: OwnerHost,
     partition: number,
-    since: number,
+    ownershipEpoch: number,
     data: Partition,
     tail: readonly Buffer[] = [],
     readers?: PartitionReaders,
   ) {
     this.#host = host;
     this.partition = partition;
-    this.since = since;
-    this.term = since;
+    this.ownershipEpoch = ownershipEpoch;
+    this.term = ownershipEpoch;
     this.data = data;
     this.tail = tail;
     this.readers = readers;
     this.#committedLsn = data.lsn;
-    this.#keyspace = new Keyspace(data.store, data.born ?? since, since, readers);
+    this.#keyspace = new Keyspace(data.store, data.dataEpoch ?? ownershipEpoch, ownershipEpoch, readers);
     this.#keyspace.host = host;
     this.#keyspace.partition = partition;
     this.#loadWaiters = new LoadWaiters(this.#keyspace, (to, number, result) =>
       this.#answer(to, number, result),
     );
     this.locks = new SlotLocks({
-      since,
+      ownershipEpoch,
       clock: this.#keyspace.scriptClock,
       newUndoLog: () => new UndoLog(data.store, host.undoMemory),
       released: () => {
@@ -162,9 +169,9 @@ export class OwnedPartition implements StreamOwner {
     );
   }
 
-  /** See `Keyspace.born`. */
-  get born(): number {
-    return this.#keyspace.born;
+  /** See `Keyspace.tokenEpoch`. */
+  get tokenEpoch(): number {
+    return this.#keyspace.tokenEpoch;
   }
 
   /** Whether writes that add data must be refused for lack of memory. */
@@ -285,20 +292,10 @@ export class OwnedPartition implements StreamOwner {
    * `none`. A reply that is already waiting can fail through {@link expire} or {@link close}.
    *
    * @param wallMs This node's wall clock.
-   * @param dedupRecord Identifies a write that its router may resend.
-   * @param isAdmitted The caller has already checked that there is enough memory.
-   * @param isHook No client sees the result, so it is answered at once, and a read renews no idle timeout.
    * @returns Whether the request was answered synchronously.
    */
-  submit(
-    request: Request,
-    to: Listener,
-    number: number,
-    wallMs: number,
-    dedupRecord?: DedupRecord,
-    isAdmitted = false,
-    isHook = false,
-  ): boolean {
+  submit(request: Request, to: Listener, number: number, wallMs: number, options = noSubmitOptions): boolean {
+    const { dedupRecord, isAdmitted = false, isHook = false } = options;
     const { data } = this;
     if (this.sweeps?.isSleeping === true) this.sweeps.wake(this);
     if (this.locks.blocks(request, true)) return this.#refuse(to, number, "OVERLOADED");
@@ -320,11 +317,11 @@ export class OwnedPartition implements StreamOwner {
       }
     }
     // After deduplication: a write that survived a failover has happened, although its lock is gone.
-    const options = locking && optionsIn(locking);
-    const lock = options && this.locks.use(locking, request, options);
+    const lockOptions = locking && optionsIn(locking);
+    const lock = lockOptions && this.locks.use(locking, request, lockOptions);
     if (typeof lock === "number") return answerNow(to, number, [lock]);
     const nowMs = lock?.nowMs ?? wallMs + data.clockOffsetMs;
-    const commitsLater = options !== undefined && this.#mayCommitLater(options.flags);
+    const commitsLater = lockOptions !== undefined && this.#mayCommitLater(lockOptions.flags);
     return this.#execute(request, to, number, { nowMs, dedupRecord, isAdmitted, lock, commitsLater, isHook });
   }
 

@@ -13,7 +13,7 @@ export interface Partition {
   /** See `Position.epoch`; absent: unknown. */
   epoch?: number;
   /** The epoch since which no acknowledged write has been lost. Default: the current ownership epoch. */
-  born?: number | undefined;
+  dataEpoch?: number | undefined;
   /**
    * Added to this node's wall clock to check expiry, because the entries may come from a node with a
    * different clock.

@@ -43,9 +43,9 @@ beforeEach(() => {
   owned.expire(clockMs);
 });
 
-function partitionOf(since: number): OwnedPartition {
+function partitionOf(ownershipEpoch: number): OwnedPartition {
   const data = { store: testStores().create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
-  return new OwnedPartition(testHost("a"), 0, since, data);
+  return new OwnedPartition(testHost("a"), 0, ownershipEpoch, data);
 }
 
 function ask(request: Request, reported: (result: Result) => void, at = owned): void {

@@ -60,7 +60,7 @@ export const several = "";
 
 export interface SlotLocksOptions {
   /** The ownership epoch. */
-  readonly since: number;
+  readonly ownershipEpoch: number;
   readonly clock: ScriptClock;
   newUndoLog(): UndoLog;
   /** Blocked requests should try again. */
@@ -239,8 +239,8 @@ export class SlotLocks {
 
   #grant(operation: Operation, nowMs: number, lsn: number): SlotLock {
     invariant(!this.isDraining, "a lock was granted during a handover");
-    const { since, newUndoLog } = this.#options;
-    const token = since * tokensPerEpoch + (this.#grants++ % tokensPerEpoch) + 1;
+    const { ownershipEpoch, newUndoLog } = this.#options;
+    const token = ownershipEpoch * tokensPerEpoch + (this.#grants++ % tokensPerEpoch) + 1;
     const lock: SlotLock = {
       name: nameIn(operation),
       token,

@@ -73,7 +73,7 @@ export class ReadableReplica implements ReplicaReads {
     this.#nearBuckets = new CachedBuckets(replica.store);
     this.#firstLsn = replica.lsn;
     this.#lastLsn = replica.lsn;
-    this.#keyspace = new Keyspace(replica.store, replica.born, replica.since);
+    this.#keyspace = new Keyspace(replica.store, replica.dataEpoch, replica.ownershipEpoch);
     this.#keyspace.host = { tokenBase: context.tokenBase };
     replica.reads = this;
   }

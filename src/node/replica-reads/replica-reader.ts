@@ -244,7 +244,7 @@ export class ReplicaReader {
 
   #follows({ incarnation }: PeerIdentity, { partition, session }: ReplicaRef): boolean {
     const replica = this.#options.replicas.get(partition);
-    const isUsable = replica?.isComplete === true && replica.born !== undefined;
+    const isUsable = replica?.isComplete === true && replica.dataEpoch !== undefined;
     return isUsable && replica.from === incarnation && replica.session === session;
   }
 }

@@ -58,11 +58,11 @@ export class ReplicaRetention {
   #review(partition: number, replica: Replica): void {
     const { replicas, hasDisk, ring } = this.#options;
     const assignment = ring.map.assignments[partition]!;
-    if (assignment.owner === ring.nodeId || assignment.since < replica.since) return;
+    if (assignment.owner === ring.nodeId || assignment.ownershipEpoch < replica.ownershipEpoch) return;
     if (assignment.replicas.includes(ring.nodeId)) return;
     // The owner may have dropped this replica, or synced it after this map was published: maps can arrive
     // late.
-    if (assignment.since === replica.since) void this.#askOwner(partition, replica);
+    if (assignment.ownershipEpoch === replica.ownershipEpoch) void this.#askOwner(partition, replica);
     else if (!hasDisk || !replica.isComplete) replicas.delete(partition);
     else {
       const retained = replica.isRetained ? replica : retainedReplicaOf(replica, replica.committedLsn);
@@ -106,11 +106,13 @@ export class ReplicaRetention {
   /** Resolves to undefined if the owner didn't reply, or the replica was replaced meanwhile. */
   async #ask(owner: Member, step: number, partition: number, replica: Replica): Promise<Buffer | undefined> {
     const { replicas, ring } = this.#options;
-    const { since, session } = replica;
-    const question = encodeMessage({ step, partition, since, session, body: noBytes });
+    const { ownershipEpoch, session } = replica;
+    const question = encodeMessage({ step, partition, ownershipEpoch, session, body: noBytes });
     const answer = await ring.peers
       .requestPromise(owner, PeerKind.handoff, question, askEveryMs)
       .catch(() => undefined);
-    return replicas.get(partition) === replica && replica.since === since ? answer : undefined;
+    return replicas.get(partition) === replica && replica.ownershipEpoch === ownershipEpoch
+      ? answer
+      : undefined;
   }
 }

@@ -25,11 +25,11 @@ export class Replica implements Partition {
   lsn = 0;
   epoch = 0;
   clockOffsetMs = 0;
-  born: number | undefined;
+  dataEpoch: number | undefined;
   /** The `clockOffsetMs` from {@link Begin}, kept until the owner's clock has been measured. */
   ownerOffsetMs: number | undefined;
   /** The ownership epoch of the owner that this replica follows. */
-  since: number;
+  ownershipEpoch: number;
   /** That owner's incarnation. Empty for a replica that a former owner kept. */
   from: string;
   session: number;
@@ -56,7 +56,7 @@ export class Replica implements Partition {
 
   constructor(
     { store, dedupRecords, history }: Pick<Partition, "store" | "dedupRecords" | "history">,
-    since: number,
+    ownershipEpoch: number,
     from: string,
     session: number,
     committedLsn = 0,
@@ -65,7 +65,7 @@ export class Replica implements Partition {
     this.store = store;
     this.dedupRecords = dedupRecords;
     this.history = history;
-    this.since = since;
+    this.ownershipEpoch = ownershipEpoch;
     this.from = from;
     this.session = session;
   }
@@ -101,18 +101,18 @@ export class Replica implements Partition {
 /** Wraps a dead incarnation's data as a retained replica, equivalent to one loaded from disk. */
 export function retainedReplicaOf(data: Partition, committedLsn: number): Replica {
   const replica = new Replica(data, 0, "", 0, committedLsn);
-  const { lsn, epoch = 0, born, clockOffsetMs } = data;
-  return Object.assign(replica, { lsn, epoch, born, clockOffsetMs, isComplete: true, isRetained: true });
+  const { lsn, epoch = 0, dataEpoch, clockOffsetMs } = data;
+  return Object.assign(replica, { lsn, epoch, dataEpoch, clockOffsetMs, isComplete: true, isRetained: true });
 }
 
 /** Turns a former owner's data into a replica. */
-export function formerOwnerReplicaOf(data: Partition, since: number): Replica {
-  const replica = new Replica(data, since, "", 0);
+export function formerOwnerReplicaOf(data: Partition, ownershipEpoch: number): Replica {
+  const replica = new Replica(data, ownershipEpoch, "", 0);
   return Object.assign(replica, {
     lsn: data.lsn,
-    epoch: since,
+    epoch: ownershipEpoch,
     clockOffsetMs: data.clockOffsetMs,
-    born: data.born,
+    dataEpoch: data.dataEpoch,
     isComplete: true,
   });
 }
@@ -123,7 +123,7 @@ export function formerOwnerReplicaOf(data: Partition, since: number): Replica {
  */
 export function dataToOwn(
   replica: Replica | undefined,
-  since: number,
+  ownershipEpoch: number,
   stores: Pick<Stores, "create" | "answers" | "history">,
   hasDisk: boolean,
 ): Partition {
@@ -134,9 +134,9 @@ export function dataToOwn(
       store: stores.create(),
       dedupRecords,
       lsn: 0,
-      epoch: since,
+      epoch: ownershipEpoch,
       clockOffsetMs: 0,
-      born: since,
+      dataEpoch: ownershipEpoch,
       history,
     };
   }
@@ -144,13 +144,13 @@ export function dataToOwn(
   // write.
   if (replica.isRetained && hasDisk) {
     // Data from a disk may lack acknowledged writes, whose LSNs will be reused.
-    replica.born = since;
+    replica.dataEpoch = ownershipEpoch;
     const { committedLsn } = replica;
     // Start a new replication ID: other disks may have writes that this one lost in a power failure.
     const ancestors = ancestorsAfter(ancestryOf(replica), { ...positionOf(replica), committedLsn });
     replica.history = stores.history(committedLsn, { ancestors });
   }
-  replica.epoch = since;
-  replica.born ??= since;
+  replica.epoch = ownershipEpoch;
+  replica.dataEpoch ??= ownershipEpoch;
   return replica;
 }

@@ -29,7 +29,7 @@ import {
   type Begin,
   decodeAncestry,
   decodeBegin,
-  decodeBorn,
+  decodeDataEpoch,
   decodeFinal,
   decodeFixed,
   decodeMessage,
@@ -67,7 +67,7 @@ export interface ReplicasOptions {
   /** This node owns the partition, as far as it knows, or accepts no replicas. */
   refuses(partition: number): boolean;
   /** The partition's ownership epoch in this node's map. */
-  since(partition: number): number;
+  ownershipEpoch(partition: number): number;
   /** This node's incarnation. */
   self(): string;
   readonly runtime: Pick<Runtime, "wallMs" | "after">;
@@ -81,7 +81,7 @@ export interface ReplicasOptions {
    * Whether this node, as the owner of that epoch, may still add the session's replica to the map. Also true
    * if it can't know, because it has handed the partition over.
    */
-  needs(partition: number, since: number, session: number): boolean;
+  needs(partition: number, ownershipEpoch: number, session: number): boolean;
   /** Undefined unless this node serves the partition. */
   ancestry(partition: number): Ancestry | undefined;
 }
@@ -281,7 +281,7 @@ export class Replicas {
     const { partition, session, lsn } = write;
     const replica = this.#replicas.get(partition);
     const isVoid = replica === undefined || replica.session !== session || replica.from !== from;
-    if (isVoid || replica.since < this.#options.since(partition)) return Refusal.void;
+    if (isVoid || replica.ownershipEpoch < this.#options.ownershipEpoch(partition)) return Refusal.void;
     if (lsn <= replica.lsn) return 0;
     if (lsn !== replica.lsn + 1) return Refusal.gap;
     // A new owner writes only after it has repaired this replica.
@@ -301,20 +301,22 @@ export class Replicas {
   }
 
   #matched(partition: number, replica: Replica): void {
-    if (replica.epoch === replica.since) return;
-    replica.epoch = replica.since;
+    if (replica.epoch === replica.ownershipEpoch) return;
+    replica.epoch = replica.ownershipEpoch;
     this.#options.saver?.note(partition, { data: replica, committedLsn: replica.committedLsn });
   }
 
   #transfer(message: TransferMessage, from: string): Buffer | Promise<Buffer> {
-    const { step, partition, since, session, body } = message;
-    if (step === TransferStage.needed) return this.#options.needs(partition, since, session) ? yes : no;
+    const { step, partition, ownershipEpoch, session, body } = message;
+    if (step === TransferStage.needed)
+      return this.#options.needs(partition, ownershipEpoch, session) ? yes : no;
     if (step === TransferStage.ancestry) {
       const ancestry = this.#options.ancestry(partition);
       return ancestry === undefined ? no : encodeAncestry(ancestry);
     }
     const replica = this.#replicas.get(partition);
-    const isOlder = since < Math.max(replica?.since ?? 0, this.#options.since(partition));
+    const isOlder =
+      ownershipEpoch < Math.max(replica?.ownershipEpoch ?? 0, this.#options.ownershipEpoch(partition));
     if (step === TransferStage.resume) return this.#resume(message, from, isOlder);
     if (isOlder || this.#options.refuses(partition)) return no;
     if (step === TransferStage.reserve)
@@ -343,9 +345,9 @@ export class Replicas {
         this.delete(partition);
         return noRoom;
       case TransferStage.final: {
-        const { lsn, entries, checksum, committedLsn, born } = decodeFinal(body);
+        const { lsn, entries, checksum, committedLsn, dataEpoch } = decodeFinal(body);
         replica.commit(committedLsn);
-        replica.born = born;
+        replica.dataEpoch = dataEpoch;
         this.#setClock(partition, replica);
         replica.isComplete =
           replica.lsn === lsn && replica.store.size === entries && replica.checksum === checksum;
@@ -404,7 +406,7 @@ export class Replicas {
   }
 
   #begin(
-    { partition, since, session }: TransferMessage,
+    { partition, ownershipEpoch, session }: TransferMessage,
     from: string,
     { lsn, nowMs, clockOffsetMs: ownerOffsetMs, latestWriteUs = 0 }: Begin,
     store: PartitionStore,
@@ -415,9 +417,9 @@ export class Replicas {
     const dedupRecords = new DedupRecords(stores.answers);
     // The owner has the same invalidations. It has either removed their entries already, or sends them again.
     store.invalidations.clear();
-    const begun = new Replica({ store, dedupRecords, history }, since, from, session);
+    const begun = new Replica({ store, dedupRecords, history }, ownershipEpoch, from, session);
     begun.lsn = lsn;
-    begun.epoch = since;
+    begun.epoch = ownershipEpoch;
     begun.clockOffsetMs = clockOffsetMs(nowMs, runtime.wallMs());
     begun.ownerOffsetMs = ownerOffsetMs;
     this.#set(partition, begun);
@@ -466,7 +468,7 @@ export class Replicas {
     }
     replica.fixes = [];
     replica.lsn = lsn;
-    replica.epoch = replica.since;
+    replica.epoch = replica.ownershipEpoch;
     // The repairs bypass the journal, so the replica must be saved again.
     this.#options.saver?.drop(partition);
     this.#save(partition, replica);
@@ -483,19 +485,23 @@ export class Replicas {
   }
 
   /** Switches the replica to the new owner. It accepts nothing more from the previous one. */
-  #resume({ partition, since, session, body }: TransferMessage, from: string, isOlder: boolean): Buffer {
+  #resume(
+    { partition, ownershipEpoch, session, body }: TransferMessage,
+    from: string,
+    isOlder: boolean,
+  ): Buffer {
     if (isOlder) return Buffer.from([Position.stale]);
     if (this.#options.refuses(partition)) return Buffer.from([Position.later]);
     const replica = this.#replicas.get(partition);
     if (replica?.isComplete !== true) return Buffer.from([Position.none]);
     if (replica.from === from && replica.session > session) return Buffer.from([Position.stale]);
-    const born = decodeBorn(body);
+    const dataEpoch = decodeDataEpoch(body);
     // Otherwise its reads go on: the new owner commits no write without it either.
-    if (born !== replica.born) replica.endReads();
+    if (dataEpoch !== replica.dataEpoch) replica.endReads();
     if (replica.from !== from) replica.ownerOffsetMs = undefined;
     replica.from = from;
-    replica.born = born;
-    replica.since = since;
+    replica.dataEpoch = dataEpoch;
+    replica.ownershipEpoch = ownershipEpoch;
     replica.session = session;
     replica.fixes = [];
     return encodePosition(replica.lsn, replica.tail);

@@ -61,7 +61,7 @@ class ReplicaNode {
   /** The write completions reported to this node's router. */
   readonly completed: [sequence: number, found: boolean | string][] = [];
   /** The ownership epoch in this node's map. */
-  since = 0;
+  ownershipEpoch = 0;
   /** By how much the owner's clock is ahead, as measured. */
   ownerAheadMs: number | undefined;
   /** Called after every message. */
@@ -76,7 +76,7 @@ class ReplicaNode {
       refuses: () => false,
       runtime: systemRuntime,
       aheadMs: () => this.ownerAheadMs,
-      since: () => this.since,
+      ownershipEpoch: () => this.ownershipEpoch,
       needs: () => false,
       self: () => this.member.incarnation,
       completed: (sequence, found) =>
@@ -189,14 +189,14 @@ class Owner {
   constructor(
     network: Network,
     id: string,
-    since: number,
+    ownershipEpoch: number,
     data: Partition = empty(),
     tail: readonly Buffer[] = [],
   ) {
     this.owned = new OwnedPartition(
       testHost(id, { internalError: (thrown) => void this.internalErrors.push(thrown) }),
       partition,
-      since,
+      ownershipEpoch,
       data,
       tail,
     );
@@ -249,7 +249,7 @@ class Owner {
         done: (_: number, result: Result) => resolve(plain(result)),
         failed: (_: number, error: RingcacheError) => resolve(error),
       };
-      this.owned.submit(request, answer, 0, Date.now(), dedupRecord);
+      this.owned.submit(request, answer, 0, Date.now(), { dedupRecord });
     });
   }
 }
@@ -418,7 +418,7 @@ describe("replication of a partition", () => {
     expect(lost).toBeGreaterThan(1);
     expect(b.completed).toEqual([[1, true]]);
     // The replica knows of a later owner.
-    b.since = 2;
+    b.ownershipEpoch = 2;
     void owner.run(set("k", "w"), 60_000, { origin: "b-1", sequence: 2, oldest: 2 });
     for (let i = 0; i < 20; i++) await tick();
     expect(b.completed).toEqual([[1, true]]);
@@ -499,7 +499,7 @@ describe("replication of a partition", () => {
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
     const stream = await owner.syncReplica(node.member);
-    node.since = 2;
+    node.ownershipEpoch = 2;
     let settled = false;
     void owner.run(set("k", "v")).then(() => (settled = true));
     while (stream.state !== "refused") await tick();
@@ -508,7 +508,7 @@ describe("replication of a partition", () => {
     const begin = {
       step: TransferStage.begin,
       partition,
-      since: 1,
+      ownershipEpoch: 1,
       session: 9,
       body: encodeBegin({ lsn: 0, seed: { low: 1, high: 2 }, nowMs: 0, entries: 0, clockOffsetMs: 0 }),
     };
@@ -525,14 +525,20 @@ describe("replication of a partition", () => {
         encodeMessage({
           step: TransferStage.begin,
           partition,
-          since: 1,
+          ownershipEpoch: 1,
           session,
           body: encodeBegin({ lsn: 0, seed: { low: 1, high: 2 }, nowMs: 0, entries: 0, clockOffsetMs: 0 }),
         }),
       );
     begin(2);
     expect(begin(1)).toEqual(no);
-    const final = { step: TransferStage.final, partition, since: 1, session: 1, body: Buffer.alloc(16) };
+    const final = {
+      step: TransferStage.final,
+      partition,
+      ownershipEpoch: 1,
+      session: 1,
+      body: Buffer.alloc(16),
+    };
     expect(node.serve("a", PeerKind.handoff, encodeMessage(final))).toEqual(no);
     expect(node.replica!.isComplete).toBe(false);
   });
@@ -672,7 +678,7 @@ test("a failover loses no acknowledged write and leaves the other replica identi
         const [next, other] = first ? [nodes[0]!, nodes[1]!] : [nodes[1]!, nodes[0]!];
         const replica = next.replicas.take(partition)!;
         const successor = new Owner(network, next.member.id, 2, replica, replica.tail);
-        other.since = 2;
+        other.ownershipEpoch = 2;
         const before = stateOf(other.replica!);
         const after = stateOf(replica);
         other.served = () => expect([before, after]).toContainEqual(stateOf(other.replica!));
@@ -750,7 +756,7 @@ test.each(["received the invalidation", "missed the invalidation"])(
     const [next, other] = what === "received the invalidation" ? [b, c] : [c, b];
     const replica = next.replicas.take(partition)!;
     const successor = new Owner(network, next.member.id, 2, replica, replica.tail);
-    other.since = 2;
+    other.ownershipEpoch = 2;
     await successor.resume(other.member);
     expect(isThere(other.replica!, "k")).toBe(next === c);
     expect(other.replica!.store.digest()).toBe(replica.store.digest());

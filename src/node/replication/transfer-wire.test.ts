@@ -74,7 +74,7 @@ test("a sync message survives encoding and decoding", async () => {
   const message = fc.record({
     step: fc.nat(255),
     partition: fc.nat(16_383),
-    since: fc.nat(2 ** 48 - 1),
+    ownershipEpoch: fc.nat(2 ** 48 - 1),
     session: fc.nat(2 ** 32 - 1),
     body: bytes,
   });

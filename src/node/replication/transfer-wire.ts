@@ -19,10 +19,10 @@ export const TransferStage = {
   records: 2,
   /**
    * Ends the snapshot: u48 LSN, u48 entries, u32 checksum of all records and images, u48 committed LSN, u48
-   * `Partition.born`.
+   * `Partition.dataEpoch`.
    */
   final: 3,
-  /** A new owner takes over an existing replica: u48 `Partition.born`. The reply is {@link encodePosition}. */
+  /** A new owner takes over an existing replica: u48 `Partition.dataEpoch`. The reply is {@link encodePosition}. */
   resume: 4,
   /**
    * Repair records that bring the replica to the new owner's state, including all deduplication records. The
@@ -63,7 +63,7 @@ export interface TransferMessage {
   readonly step: number;
   readonly partition: number;
   /** The epoch at which the sender became the owner. */
-  readonly since: number;
+  readonly ownershipEpoch: number;
   /** Identifies one attempt to sync or take over a replica. Unique within the owner's process. */
   readonly session: number;
   readonly body: Buffer;
@@ -79,7 +79,7 @@ export function encodeMessage({ body, ...header }: TransferMessage): Buffer {
 export function writeHeader(frame: Buffer, header: Omit<TransferMessage, "body">): Buffer {
   frame[0] = header.step;
   frame.writeUInt16BE(header.partition, 1);
-  frame.writeUIntBE(header.since, 3, 6);
+  frame.writeUIntBE(header.ownershipEpoch, 3, 6);
   frame.writeUInt32BE(header.session, 9);
   return frame;
 }
@@ -88,7 +88,7 @@ export function decodeMessage(frame: Buffer): TransferMessage {
   return {
     step: frame.readUInt8(0),
     partition: frame.readUInt16BE(1),
-    since: frame.readUIntBE(3, 6),
+    ownershipEpoch: frame.readUIntBE(3, 6),
     session: frame.readUInt32BE(9),
     body: frame.subarray(headerBytes),
   };
@@ -197,24 +197,24 @@ export interface Final {
   readonly entries: number;
   readonly checksum: number;
   readonly committedLsn: number;
-  /** See `Partition.born`. */
-  readonly born: number | undefined;
+  /** See `Partition.dataEpoch`. */
+  readonly dataEpoch: number | undefined;
 }
 
-/** See `Partition.born`. */
-export function encodeBorn(born: number): Buffer {
+/** See `Partition.dataEpoch`. */
+export function encodeDataEpoch(dataEpoch: number): Buffer {
   const body = Buffer.allocUnsafe(numberBytes);
-  body.writeUIntBE(born, 0, numberBytes);
+  body.writeUIntBE(dataEpoch, 0, numberBytes);
   return body;
 }
 
-export function decodeBorn(body: Buffer): number {
+export function decodeDataEpoch(body: Buffer): number {
   return body.readUIntBE(0, numberBytes);
 }
 
-export function encodeFinal({ lsn, entries, checksum, committedLsn, born = 0 }: Final): Buffer {
+export function encodeFinal({ lsn, entries, checksum, committedLsn, dataEpoch = 0 }: Final): Buffer {
   const body = Buffer.allocUnsafe(28);
-  body.writeUIntBE(born, 22, 6);
+  body.writeUIntBE(dataEpoch, 22, 6);
   body.writeUIntBE(committedLsn, 16, 6);
   body.writeUIntBE(lsn, 0, 6);
   body.writeUIntBE(entries, 6, 6);
@@ -228,7 +228,7 @@ export function decodeFinal(body: Buffer): Final {
     entries: body.readUIntBE(6, 6),
     checksum: body.readUInt32BE(12),
     committedLsn: body.readUIntBE(16, 6),
-    born: decodeBorn(body.subarray(22)),
+    dataEpoch: decodeDataEpoch(body.subarray(22)),
   };
 }
 

@@ -21,7 +21,7 @@ import {
   decodePosition,
   encodeAncestry,
   encodeBegin,
-  encodeBorn,
+  encodeDataEpoch,
   encodeFinal,
   encodeFixed,
   encodeMessage,
@@ -82,10 +82,10 @@ export async function syncReplica(options: TransferOptions): Promise<void> {
 export async function reserve(options: TransferOptions): Promise<void> {
   const { peers, owned, stream } = options;
   const { to, session } = stream;
-  const { partition, since } = owned;
+  const { partition, ownershipEpoch } = owned;
   const { replicaBytes, exemptBytes } = owned.data.store;
   const body = encodeSize({ sizeBytes: replicaBytes, exemptBytes });
-  const question = encodeMessage({ step: TransferStage.reserve, partition, since, session, body });
+  const question = encodeMessage({ step: TransferStage.reserve, partition, ownershipEpoch, session, body });
   if ((await peers.requestPromise(to, PeerKind.handoff, question, messageTimeoutMs)).equals(noRoom))
     throw noRoomError(options);
 }
@@ -142,7 +142,7 @@ async function runSync(options: TransferOptions): Promise<void> {
 
 async function sendAll(store: PartitionStore, snapshot: Snapshot): Promise<void> {
   for (let cursor = 0; cursor < cursorEnd;) {
-    const { image, next } = store.image(cursor, chunkBytes, snapshot.space);
+    const { image, next } = store.image(cursor, chunkBytes, snapshot.allocate);
     await snapshot.image(image);
     cursor = next;
   }
@@ -172,12 +172,12 @@ async function offered(
   { peers, owned, stream }: TransferOptions,
   history: History,
 ): Promise<{ lsn: number; keys: Buffer[] } | "forgotten" | "none"> {
-  const { partition, since } = owned;
+  const { partition, ownershipEpoch } = owned;
   const body = encodeAncestry(history);
   const question = encodeMessage({
     step: TransferStage.offer,
     partition,
-    since,
+    ownershipEpoch,
     session: stream.session,
     body,
   });
@@ -187,9 +187,15 @@ async function offered(
 }
 
 async function saved({ peers, owned, stream, runtime }: TransferOptions): Promise<void> {
-  const { partition, since } = owned;
+  const { partition, ownershipEpoch } = owned;
   const { session, to } = stream;
-  const question = encodeMessage({ step: TransferStage.saved, partition, since, session, body: noBytes });
+  const question = encodeMessage({
+    step: TransferStage.saved,
+    partition,
+    ownershipEpoch,
+    session,
+    body: noBytes,
+  });
   while (!(await peers.requestPromise(to, PeerKind.handoff, question, messageTimeoutMs)).equals(yes)) {
     await sleep(runtime, savedPollMs);
     if (stream.hasEnded) throw new RingcacheError("CLOSED", "the replica sync was cancelled");
@@ -236,7 +242,7 @@ class Snapshot {
    * copied on its way to the socket. Buffers are reused, because tens of megabytes of off-heap garbage make
    * V8 pause the node for a full collection.
    */
-  readonly space = (sizeBytes: number): Buffer => {
+  readonly allocate = (sizeBytes: number): Buffer => {
     const messageBytes = headerBytes + sizeBytes;
     const spare = this.#spare.pop();
     const fits = spare !== undefined && spare.length >= messageBytes;
@@ -244,7 +250,7 @@ class Snapshot {
     return bytes.subarray(headerBytes, messageBytes);
   };
 
-  /** `image` must be in a buffer from {@link space}. */
+  /** `image` must be in a buffer from {@link allocate}. */
   async image(image: Buffer): Promise<void> {
     this.#checksum = crc32(image, this.#checksum);
     const bytes = Buffer.from(image.buffer);
@@ -279,9 +285,9 @@ class Snapshot {
     await this.#until(() => this.#unconfirmedBytes === 0);
     // The writes so far must arrive before the final message, whose counts include them.
     link.flush();
-    const { store, lsn, born } = owned.data;
+    const { store, lsn, dataEpoch } = owned.data;
     const { committedLsn } = owned;
-    const final = { lsn, entries: store.size, checksum: this.#checksum, committedLsn, born };
+    const final = { lsn, entries: store.size, checksum: this.#checksum, committedLsn, dataEpoch };
     this.send(TransferStage.final, encodeFinal(final));
     await this.#until(() => this.#unconfirmedBytes === 0);
   }
@@ -306,7 +312,12 @@ class Snapshot {
 
   #headerOf(step: number): Omit<TransferMessage, "body"> {
     const { owned, stream } = this.#options;
-    return { step, partition: owned.partition, since: owned.since, session: stream.session };
+    return {
+      step,
+      partition: owned.partition,
+      ownershipEpoch: owned.ownershipEpoch,
+      session: stream.session,
+    };
   }
 
   #send(message: Buffer, answered?: () => void): void {
@@ -375,13 +386,13 @@ export async function resume(options: TransferOptions): Promise<void> {
 }
 
 async function attempt({ peers, owned, stream }: TransferOptions): Promise<boolean> {
-  const { partition, since, data } = owned;
+  const { partition, ownershipEpoch, data } = owned;
   const { session, to } = stream;
   const ask = (step: number, body: Buffer): Promise<Buffer> => {
-    const message = encodeMessage({ step, partition, since, session, body });
+    const message = encodeMessage({ step, partition, ownershipEpoch, session, body });
     return peers.requestPromise(to, PeerKind.handoff, message, resumeTimeoutMs);
   };
-  const answer = await ask(TransferStage.resume, encodeBorn(data.born ?? since));
+  const answer = await ask(TransferStage.resume, encodeDataEpoch(data.dataEpoch ?? ownershipEpoch));
   if (stream.hasEnded) return false;
   if (answer[0] === Position.none) {
     stream.refused();

@@ -268,7 +268,7 @@ export class Batch {
     this.#spare = undefined;
     answer.isInBatch = true;
     answer.begin(operation, owned.partition, listener);
-    if (!owned.submit(operation, answer, number, this.#nowMs, undefined, isAdmitted)) return answer;
+    if (!owned.submit(operation, answer, number, this.#nowMs, { isAdmitted })) return answer;
     this.#spare = answer;
     return undefined;
   }

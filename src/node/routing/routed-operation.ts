@@ -299,7 +299,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener, Hed
         ? undefined
         : { origin: this.#unansweredAs, sequence, oldest: unanswered.oldest };
     this.#leave();
-    owned.submit(this.request, this, 0, runtime.wallMs(), dedupRecord);
+    owned.submit(this.request, this, 0, runtime.wallMs(), { dedupRecord });
   }
 
   waits(_number: number, streams: readonly AwaitedReplica[]): number {

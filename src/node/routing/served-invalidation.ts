@@ -57,7 +57,7 @@ export function serveInvalidation(
     if (owned === undefined || owned.locks.blocks(request)) unserved.push(partition);
     else {
       unfinished++;
-      owned.submit(request, listener, partition, router.runtime.wallMs(), dedupRecord);
+      owned.submit(request, listener, partition, router.runtime.wallMs(), { dedupRecord });
     }
   }
   ended();

@@ -156,7 +156,7 @@ class ServedRequests implements Listener {
     this.#isExecuted[i] = true;
     if (partition === everyPartition)
       serveInvalidation(this.#router, request as AtomicBatch, this, i, dedupRecord);
-    else this.#router.partitions.get(partition).submit(request, this, i, wallMs, dedupRecord);
+    else this.#router.partitions.get(partition).submit(request, this, i, wallMs, { dedupRecord });
   }
 
   waits(i: number, streams: readonly AwaitedReplica[]): number {

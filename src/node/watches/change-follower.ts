@@ -180,7 +180,7 @@ export class ChangeFollower implements Follower {
 
   #push(kind: ChangeKind, name: string, event: string | undefined): void {
     const { memory, owned } = this.#options;
-    const change = { kind, name, partition: owned.partition, since: owned.since, event };
+    const change = { kind, name, partition: owned.partition, since: owned.ownershipEpoch, event };
     memory.sizeBytes += changeSizeBytes(change);
     this.#pending.push(change);
   }

@@ -34,7 +34,7 @@ export interface Change {
   /** A key, a tag or a key prefix, as Latin-1 (one character per byte). */
   readonly name: string;
   readonly partition: number;
-  /** The ownership epoch of the change. Watchers ignore changes from an earlier epoch than the latest they know. */
+  /** The ownership epoch of the change, under its name on the wire. Watchers ignore changes from an earlier epoch than the latest they know. */
   readonly since: number;
   /** For kind `event`: the Redis event name. Empty for a gap in the events. */
   readonly event?: string;

@@ -6,7 +6,7 @@
 import { type Change, ChangeKind } from "./change.ts";
 
 interface Position {
-  since: number;
+  ownershipEpoch: number;
   /** The feed that reported it. */
   source: object;
   /** Undefined unless the seal is the last thing that the owner has reported. */
@@ -21,21 +21,21 @@ export class Continuity {
   readonly #positions = new Map<number, Position>();
   readonly #ended = new WeakSet<object>();
 
-  judge({ kind, partition, since, lsn }: Change): Verdict {
+  judge({ kind, partition, since: ownershipEpoch, lsn }: Change): Verdict {
     const known = this.#positions.get(partition);
-    if (since < (known?.since ?? 0)) return "outdated";
+    if (ownershipEpoch < (known?.ownershipEpoch ?? 0)) return "outdated";
     if (kind === ChangeKind.gap) return "gap";
     // The partition was between two owners when the watch began.
     if (known === undefined) return kind === ChangeKind.serving ? "gap" : "next";
-    if (since === known.since) return "next";
+    if (ownershipEpoch === known.ownershipEpoch) return "next";
     if (lsn === undefined) return kind === ChangeKind.activated ? "gap" : "next";
     if (lsn === known.sealedLsn) return "next";
     return this.#ended.has(known.source) && known.sealedLsn === undefined ? "gap" : "early";
   }
 
-  advance(source: object, { kind, partition, since, lsn }: Change): void {
+  advance(source: object, { kind, partition, since: ownershipEpoch, lsn }: Change): void {
     this.#positions.set(partition, {
-      since,
+      ownershipEpoch,
       source,
       sealedLsn: kind === ChangeKind.sealed ? lsn : undefined,
     });

@@ -302,12 +302,12 @@ export class Feeds {
   }
 }
 
-function gapOf({ partition, since }: OwnedPartition): Change {
-  return { kind: ChangeKind.gap, name: "", partition, since };
+function gapOf({ partition, ownershipEpoch }: OwnedPartition): Change {
+  return { kind: ChangeKind.gap, name: "", partition, since: ownershipEpoch };
 }
 
 function markerOf(kind: ChangeKind, owned: OwnedPartition): Change {
-  const isNewData = kind === ChangeKind.activated && owned.data.born === owned.since;
+  const isNewData = kind === ChangeKind.activated && owned.data.dataEpoch === owned.ownershipEpoch;
   return { ...gapOf(owned), kind, lsn: isNewData ? undefined : owned.data.lsn };
 }
 

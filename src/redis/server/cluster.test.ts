@@ -27,7 +27,7 @@ function member(id: string, redisCluster: string, dead: Member["dead"] = ""): Me
 function mapOf(owners: readonly string[], members: readonly Member[]): PartitionMap {
   const empty = emptyMap(owners.length);
   const assignments = owners.map(
-    (owner, i): Assignment => ({ ...empty.assignments[i]!, owner, term: 1, since: 1 }),
+    (owner, i): Assignment => ({ ...empty.assignments[i]!, owner, term: 1, ownershipEpoch: 1 }),
   );
   return { ...empty, epoch: 7, members, assignments };
 }

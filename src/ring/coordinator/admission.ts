@@ -17,9 +17,9 @@ import type { Refusal } from "../membership/member-record.ts";
 import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { type Connectivity, isSlow, slowReason } from "./connectivity.ts";
 
-const witnessesMin = 2;
+const observersMin = 2;
 /** The maximum number of members that test a newcomer before it is refused. */
-const witnessesMax = 5;
+const observersMax = 5;
 const retryDelayMs = backoff({ firstMs: 250, maxMs: 10_000 });
 /** A failed check is reported to the newcomer only once the retry backoff has reached this delay. */
 const reportFromMs = 1_000;
@@ -127,7 +127,7 @@ export class MemberAdmission extends EventEmitter<AdmissionEvents> {
     const { id, incarnation } = newcomer;
     const sentence = `${id} was not admitted to the ring: ${why}.`;
     const delayMs = retryDelayMs(application.retries++);
-    // Report an incompatibility immediately. A connectivity failure may be transient, as when the witness has
+    // Report an incompatibility immediately. A connectivity failure may be transient, as when the observer has
     // just died.
     if (sentence !== application.why && (mismatch !== "" || delayMs >= reportFromMs)) {
       log.warn({ event: "member-refused", member: id, address: formatAddress(newcomer) }, sentence);
@@ -153,7 +153,7 @@ export class MemberAdmission extends EventEmitter<AdmissionEvents> {
     );
     const asked = [...members]
       .sort((a, b) => rank.get(a.incarnation)! - rank.get(b.incarnation)!)
-      .slice(0, witnessesMax);
+      .slice(0, observersMax);
     const ask = (member: Member): Promise<string> =>
       connectivity
         .checkFrom(member, newcomer)
@@ -161,7 +161,7 @@ export class MemberAdmission extends EventEmitter<AdmissionEvents> {
           (error: unknown) =>
             `the connectivity check could not be requested from ${member.id} (${messageOf(error)}). ${connectivity.advice(newcomer, member)}`,
         );
-    const wanted = Math.min(witnessesMin, members.length);
+    const wanted = Math.min(observersMin, members.length);
     const reasons: string[] = [];
     let passed = 0;
     while (passed < wanted && asked.length > 0) {
@@ -171,7 +171,7 @@ export class MemberAdmission extends EventEmitter<AdmissionEvents> {
         if (answer === "") passed++;
         else reasons.push(answer);
       }
-      // More witnesses would only add handshakes to a slow newcomer's work.
+      // More observers would only add handshakes to a slow newcomer's work.
       if (answers.includes(slowReason(newcomer))) return slowReason(newcomer);
     }
     return passed >= wanted ? "" : (reasons.find(isSlow) ?? reasons[0]!);

@@ -63,15 +63,15 @@ export class Connectivity {
     return `it can't reach ${own.id} at ${formatAddress(own)}: ${what}. ${this.advice(newcomer, own)}`;
   }
 
-  /** Has `witness` run {@link check}. Rejects if the witness is unreachable. */
-  async checkFrom(witness: PeerAddress, newcomer: PeerAddress): Promise<string> {
+  /** Has `observer` run {@link check}. Rejects if the observer is unreachable. */
+  async checkFrom(observer: PeerAddress, newcomer: PeerAddress): Promise<string> {
     const { peers, self } = this.#options;
-    if (witness.incarnation === self().incarnation) return await this.check(newcomer);
+    if (observer.incarnation === self().incarnation) return await this.check(newcomer);
     const timeoutMs = checkTimeoutMs + dialBackTimeoutMs;
     try {
-      return String(await peers.requestPromise(witness, PeerKind.meet, encode(newcomer), timeoutMs));
+      return String(await peers.requestPromise(observer, PeerKind.meet, encode(newcomer), timeoutMs));
     } catch (error) {
-      if (this.#timedOut(witness, error)) return slowReason(witness);
+      if (this.#timedOut(observer, error)) return slowReason(observer);
       throw error;
     }
   }

@@ -101,8 +101,13 @@ async function replicate(node: Node): Promise<void> {
       reconfigure(
         map,
         owner,
-        map.assignments.flatMap(({ since, wanted }, partition) =>
-          wanted.map((id) => ({ partition, since, kind: "add" as const, member: memberOf(map, id)! })),
+        map.assignments.flatMap(({ ownershipEpoch, wanted }, partition) =>
+          wanted.map((id) => ({
+            partition,
+            since: ownershipEpoch,
+            kind: "add" as const,
+            member: memberOf(map, id)!,
+          })),
         ),
       ),
     );
@@ -357,7 +362,7 @@ describe("with replicas", () => {
     a!.coordinator.processIsDead({ id: "b", incarnation: "b1" });
     await runtime.advance(1);
     expect(assignmentsOf(a!, "b")).toEqual([]);
-    const promoted = a!.mapStore.map.assignments.filter((assignment) => assignment.since > from);
+    const promoted = a!.mapStore.map.assignments.filter((assignment) => assignment.ownershipEpoch > from);
     expect(promoted.map((assignment) => [assignment.came, assignment.wait])).toEqual([
       ["promotion", false],
       ["promotion", false],

@@ -13,6 +13,7 @@ export function withRestartTokens(next: PartitionMap, map: PartitionMap, wallMs:
       isSameProcess(incarnation, memberOf(map, id)?.incarnation ?? "") &&
       map.assignments.some((assignment) => holds(assignment, id)),
   );
-  const isRestart = !hasHolder && next.assignments.some(({ since }) => since === next.epoch);
+  const isRestart =
+    !hasHolder && next.assignments.some(({ ownershipEpoch }) => ownershipEpoch === next.epoch);
   return isRestart ? withTokenBase(next, tokenBaseAt(wallMs) - map.epoch) : next;
 }

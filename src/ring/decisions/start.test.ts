@@ -12,7 +12,7 @@ function map(epoch: number, { cluster = "ours", boot = "b1", owner = "a" } = {})
     members: [
       { id: "a", incarnation: "1", host: "", port: 1, http: "", zone: "", leaving: false, dead: "", about },
     ],
-    assignments: [{ ...emptyMap(1).assignments[0]!, owner, since: epoch }],
+    assignments: [{ ...emptyMap(1).assignments[0]!, owner, ownershipEpoch: epoch }],
   };
 }
 

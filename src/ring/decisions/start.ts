@@ -54,7 +54,7 @@ export function decideStart({ node, saved, map, request, hasWaited }: StartFacts
   // Joining would tell the cluster that the newer disk is gone. That is harmless once other nodes have taken
   // over, or an operator's recovery has given that disk up.
   const dependsOnIt = (assignment: Assignment): boolean =>
-    holds(assignment, node) && assignment.since > (request?.epoch ?? 0);
+    holds(assignment, node) && assignment.ownershipEpoch > (request?.epoch ?? 0);
   if (isOlder && map.assignments.some(dependsOnIt)) return { action, reason: "folder-older" };
   return { action: "join" };
 }

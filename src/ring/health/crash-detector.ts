@@ -407,7 +407,7 @@ export class CrashDetector extends EventEmitter<CrashDetectorEvents> {
           const answer = await peers.requestPromise(member, PeerKind.presence, question, probeTimeoutMs);
           return JSON.parse(answer.toString("utf8")) as PresenceReport;
         } catch {
-          // An unreachable witness is no evidence either way.
+          // An unreachable observer is no evidence either way.
           return { presence: "unknown", server };
         }
       }),

@@ -50,9 +50,9 @@ export class TakeoverDelay {
     const { crashDetector, heartbeats, mayHaveGranted, runtime, mapStore } = this.#options;
     const nowMs = runtime.monotonicMs();
     if (assignment.came !== "promotion") {
-      const sinceMs = this.#sinceMs.get(assignment.since) ?? nowMs;
+      const sinceMs = this.#sinceMs.get(assignment.ownershipEpoch) ?? nowMs;
       if (this.#sinceMs.size > rememberedMax) this.#sinceMs.clear();
-      this.#sinceMs.set(assignment.since, sinceMs);
+      this.#sinceMs.set(assignment.ownershipEpoch, sinceMs);
       return Math.max(0, sinceMs + this.#leaseExpiryMs - nowMs);
     }
     const living = new Set(mapStore.map.members.filter(({ dead }) => dead === "").map((m) => m.incarnation));

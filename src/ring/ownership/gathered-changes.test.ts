@@ -21,8 +21,12 @@ afterEach(() => node.stop());
 
 /** A change request from b, the owner of partition 1. */
 function askedByB(epoch: number, writer: string): ChangeRequest {
-  const { since } = node.planner.map.assignments[1]!;
-  return { base: { epoch, writer }, owner: b, changes: [{ partition: 1, since, kind: "add", member: c }] };
+  const { ownershipEpoch } = node.planner.map.assignments[1]!;
+  return {
+    base: { epoch, writer },
+    owner: b,
+    changes: [{ partition: 1, since: ownershipEpoch, kind: "add", member: c }],
+  };
 }
 
 const moving = { 0: { owner: "a", wanted: ["d"] }, 1: { owner: "b", wanted: ["c"] } };

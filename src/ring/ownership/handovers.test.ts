@@ -46,7 +46,7 @@ describe("a partition that is handed over", () => {
     expect(node.assignment(0)).toMatchObject({
       replicas: ["a"],
       came: "handover",
-      since: epoch,
+      ownershipEpoch: epoch,
       term: epoch,
     });
     expect(node.assignment(0)).toMatchObject({ incoming: "", wait: false });

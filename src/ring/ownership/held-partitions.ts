@@ -40,10 +40,10 @@ export class HeldPartitions {
     return this.isClosing ? 0 : this.all().filter(({ hasServed }) => !hasServed).length;
   }
 
-  /** Whether a call to the ownership epoch `since` may start, given a lease. `epoch` is that of the latest map. */
-  admission(partition: number, since: number, epoch: number): Admission {
+  /** Whether a call to the ownership epoch `id` may start, given a lease. `epoch` is that of the latest map. */
+  admission(partition: number, id: number, epoch: number): Admission {
     const ownershipEpoch = this.epochs[partition];
-    if (ownershipEpoch?.since !== since) return since > epoch ? "wait" : "refuse";
+    if (ownershipEpoch?.id !== id) return id > epoch ? "wait" : "refuse";
     const { admission, hooks, state } = ownershipEpoch;
     if (this.isClosing && (hooks === "none" || hooks === "released")) return "refuse";
     return state === "active" ? admission : "wait";

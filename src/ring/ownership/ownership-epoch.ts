@@ -57,8 +57,8 @@ export interface Handover {
 /** `"opening"` → `"active"` → `"sealed"` → `"over"`. A cancelled handover leads back to `"active"`. */
 export interface OwnershipEpoch {
   readonly partition: number;
-  /** The assignment's `since`. A map with a different value ends this ownership epoch. */
-  readonly since: number;
+  /** The assignment's `ownershipEpoch`. A map with a different value ends this ownership epoch. */
+  readonly id: number;
   /** The fencing token that hooks and handlers get. */
   readonly token: string;
   state: "opening" | "active" | "sealed" | "over";
@@ -94,10 +94,10 @@ export interface OwnershipEpoch {
   dropsSentOnEpoch: number;
 }
 
-export function newOwnershipEpoch(partition: number, since: number, token: string): OwnershipEpoch {
+export function newOwnershipEpoch(partition: number, id: number, token: string): OwnershipEpoch {
   return {
     partition,
-    since,
+    id,
     token,
     state: "opening",
     term: -1,
@@ -151,7 +151,7 @@ export class View {
     const assignment = this.map.assignments[ownershipEpoch.partition];
     return assignment !== undefined &&
       assignment.owner === this.#self.id &&
-      assignment.since === ownershipEpoch.since
+      assignment.ownershipEpoch === ownershipEpoch.id
       ? assignment
       : undefined;
   }

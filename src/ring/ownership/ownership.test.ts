@@ -177,7 +177,7 @@ describe("a partition that is taken away", () => {
     // A map with the old incarnation assigns this node nothing. One with the new incarnation does.
     await node.publish({ 2: { owner: "a" } });
     expect(node.takeEvents()).toEqual([]);
-    await node.publish({ 1: { owner: "a", since: 99 } }, [member("a", "a2"), b, c, d]);
+    await node.publish({ 1: { owner: "a", ownershipEpoch: 99 } }, [member("a", "a2"), b, c, d]);
     expect(node.takeEvents().slice(0, 1)).toEqual(["keep 1 empty"]);
   });
 
@@ -185,7 +185,7 @@ describe("a partition that is taken away", () => {
     node.recordHooks();
     await node.publish({ 0: { owner: "a" } });
     node.takeEvents();
-    await node.publish({ 0: { owner: "a", since: 50, term: 50 } });
+    await node.publish({ 0: { owner: "a", ownershipEpoch: 50, term: 50 } });
     expect(node.takeEvents()).toEqual([
       ...["drop 0", "keep 0 empty", "replicas 0 -", "release 0", "own 0", "ready 0", "activate 0"],
     ]);

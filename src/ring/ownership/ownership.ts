@@ -141,8 +141,8 @@ export class Ownership {
     map.assignments.forEach((assignment, partition) => {
       const isOwner = isMember && assignment.owner === this.#self.id;
       const ownershipEpoch = this.#ownershipEpochs[partition];
-      // A different `since` means that the partition left and came back in maps that this node didn't see.
-      const isSameOwnership = isOwner && ownershipEpoch?.since === assignment.since;
+      // A different `id` means that the partition left and came back in maps that this node didn't see.
+      const isSameOwnership = isOwner && ownershipEpoch?.id === assignment.ownershipEpoch;
       if (ownershipEpoch !== undefined && !isSameOwnership) this.#lose(ownershipEpoch, isMember, map);
       if (isSameOwnership) this.#review(ownershipEpoch!);
       else if (isOwner && this.#options.departure.state !== "left")
@@ -201,8 +201,8 @@ export class Ownership {
   }
 
   #begin(partition: number, assignment: Assignment): OwnershipEpoch {
-    const token = ownershipTokenOf(this.#view.map, assignment.since);
-    const ownershipEpoch = newOwnershipEpoch(partition, assignment.since, token);
+    const token = ownershipTokenOf(this.#view.map, assignment.ownershipEpoch);
+    const ownershipEpoch = newOwnershipEpoch(partition, assignment.ownershipEpoch, token);
     if (assignment.came === "promotion") this.#options.held.counters.failovers++;
     this.#ownershipEpochs[partition] = ownershipEpoch;
     this.#options.host?.own(partition, assignment);
@@ -289,7 +289,7 @@ export class Ownership {
     // Never change a map that hasn't been reconciled yet, because it may have ended an ownership epoch.
     if (map !== this.#view.map || !this.#view.isMember) return [];
     return this.#current().flatMap(({ ownershipEpoch, assignment }) => {
-      const { partition, since, handover, reconciliation = "running" } = ownershipEpoch;
+      const { partition, id: since, handover, reconciliation = "running" } = ownershipEpoch;
       const changes: Change[] = [];
       if (assignment.summary !== undefined && reconciliation !== "running")
         changes.push({ partition, since, kind: reconciliation, member: this.#self });

@@ -16,7 +16,7 @@ export type Release = "handed" | "taken" | "fenced";
 
 export interface PartitionHost extends DataSource {
   /**
-   * This node owns the partition from the assignment's `since` on, but doesn't serve it yet, so operations
+   * This node owns the partition from the assignment's `ownershipEpoch` on, but doesn't serve it yet, so operations
    * wait. The host starts from its replica (`promotion`, `handover`) or from nothing (`empty`).
    */
   own(partition: number, assignment: Assignment): void;

@@ -15,7 +15,7 @@ const assignment: Assignment = {
   owner: "a",
   replicas: ["b", "c"],
   term: 4,
-  since: 3,
+  ownershipEpoch: 3,
   came: "empty",
   wait: true,
   incoming: "b",
@@ -33,9 +33,9 @@ function mapOf(changes: Partial<Assignment> = {}, members: readonly Member[] = [
   };
 }
 
-const change = (kind: Change["kind"], of: Change["member"], since = 3): Change => ({
+const change = (kind: Change["kind"], of: Change["member"], ownershipEpoch = 3): Change => ({
   partition: 0,
-  since,
+  since: ownershipEpoch,
   kind,
   member: of,
 });
@@ -77,7 +77,7 @@ describe("an owner", () => {
       owner: "b",
       replicas: ["a", "c"],
       term: 8,
-      since: 8,
+      ownershipEpoch: 8,
       came: "handover",
       wait: false,
       incoming: "",
@@ -141,7 +141,7 @@ test("any changes keep assignments well-formed, keep the old owner as a replica,
     others: fc.subarray(ids),
     wanted: fc.subarray(ids),
     incoming: fc.constantFrom("", ...ids),
-    since: fc.integer({ min: 1, max: 3 }),
+    ownershipEpoch: fc.integer({ min: 1, max: 3 }),
   });
   const changeOf = fc.record({
     partition: fc.integer({ min: 0, max: 1 }),
@@ -161,13 +161,13 @@ test("any changes keep assignments well-formed, keep the old owner as a replica,
       membersOf,
       (drawn, changes, members) => {
         const assignments = drawn.map(
-          ({ owner, others, wanted, incoming, since }): Assignment => ({
+          ({ owner, others, wanted, incoming, ownershipEpoch }): Assignment => ({
             ...assignment,
             owner,
             replicas: others.filter((id) => id !== owner),
             wanted,
             incoming: incoming === owner ? "" : incoming,
-            since,
+            ownershipEpoch,
             term: 3,
           }),
         );
@@ -187,11 +187,16 @@ test("any changes keep assignments well-formed, keep the old owner as a replica,
           expect(after.replicas).not.toContain(after.owner);
           expect(new Set(after.replicas).size).toBe(after.replicas.length);
           if (after.owner === "a")
-            expect([after.since, after.incoming]).toEqual([before.since, before.incoming]);
+            expect([after.ownershipEpoch, after.incoming]).toEqual([before.ownershipEpoch, before.incoming]);
           else {
             expect(after.owner).toBe(before.incoming);
             expect(after.replicas).toContain("a");
-            expect([after.since, after.came, after.wait, after.incoming]).toEqual([6, "handover", false, ""]);
+            expect([after.ownershipEpoch, after.came, after.wait, after.incoming]).toEqual([
+              6,
+              "handover",
+              false,
+              "",
+            ]);
           }
           const added = after.replicas.filter((id) => id !== "a" && !before.replicas.includes(id));
           for (const id of added) {

@@ -12,9 +12,10 @@ import {
   withoutSummary,
 } from "../partition-map/partition-map.ts";
 
-/** `since` identifies the ownership epoch in which the change was requested. It is ignored in a later one. */
+/** An owner's request to change an assignment. Nodes exchange it as JSON. */
 export interface Change {
   readonly partition: number;
+  /** The ownership epoch in which the change was requested. In a later one, the change is ignored. */
   readonly since: number;
   /**
    * - `add`: the member is synced and already required for every write, and becomes a replica.
@@ -42,7 +43,11 @@ export function reconfigure(
   let changed = false;
   for (const change of changes) {
     const assignment = assignments[change.partition];
-    if (assignment === undefined || assignment.owner !== owner.id || assignment.since !== change.since)
+    if (
+      assignment === undefined ||
+      assignment.owner !== owner.id ||
+      assignment.ownershipEpoch !== change.since
+    )
       continue;
     const next = changeAssignment(assignment, change, map, epoch);
     if (next === undefined) continue;
@@ -82,7 +87,7 @@ function changeAssignment(
     case "resume":
       return withoutSummary(assignment);
     case "restart":
-      return { ...withoutSummary(assignment), term: epoch, since: epoch, came: "empty" };
+      return { ...withoutSummary(assignment), term: epoch, ownershipEpoch: epoch, came: "empty" };
     case "hand":
       if (!isReplica || assignment.incoming !== id || living(map, member) === undefined) return undefined;
       return {
@@ -90,7 +95,7 @@ function changeAssignment(
         owner: id,
         replicas: [assignment.owner, ...assignment.replicas.filter((other) => other !== id)],
         term: epoch,
-        since: epoch,
+        ownershipEpoch: epoch,
         came: "handover",
         wait: false,
         incoming: "",

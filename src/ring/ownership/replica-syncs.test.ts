@@ -27,7 +27,7 @@ describe("a missing replica", () => {
     expect(node.takeEvents()).toEqual(["replicas 0 d1,b1,c1", "replicas 0 b1,c1"]);
     const { term } = node.assignment(0);
     expect(term).toBe(node.mapStore.map.epoch);
-    expect(node.assignment(0).since).toBe(1);
+    expect(node.assignment(0).ownershipEpoch).toBe(1);
   });
 
   test("is retried after a failed sync for as long as it is wanted", async () => {

@@ -18,6 +18,6 @@ export function assertSuccessor(next: PartitionMap, previous: PartitionMap): voi
     const holders = holdersOf(assignment);
     invariant(new Set(holders).size === holders.length, "a node holds a partition twice");
     invariant(assignment.term >= before.term, "a partition's term decreased");
-    invariant(assignment.since >= before.since, "a partition's ownership epoch decreased");
+    invariant(assignment.ownershipEpoch >= before.ownershipEpoch, "a partition's ownership epoch decreased");
   }
 }

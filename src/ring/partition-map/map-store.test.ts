@@ -192,7 +192,7 @@ test.each([
   ["partition count changed", { assignments: [] }, {}],
   ["holds a partition twice", {}, { owner: "a", replicas: ["a"] }],
   ["term decreased", {}, { term: 0 }],
-  ["ownership epoch decreased", {}, { since: -1 }],
+  ["ownership epoch decreased", {}, { ownershipEpoch: -1 }],
 ])("an invalid map is not published, and later ones are: %s", async (message, ofMap, ofAssignment) => {
   const { mapStore } = await newMapStore("a");
   await mapStore.publish(addOne({ left: 1 }));

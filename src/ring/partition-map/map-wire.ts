@@ -14,7 +14,7 @@ type WireAssignment = [
   owner: number,
   backups: number[],
   term: number,
-  since: number,
+  ownershipEpoch: number,
   came: number,
   wait: number,
   incoming: number,
@@ -53,7 +53,7 @@ export function encodeMap(map: PartitionMap, base?: PartitionMap, baseRevision?:
     at(assignment.owner),
     assignment.replicas.map(at),
     assignment.term,
-    assignment.since,
+    assignment.ownershipEpoch,
     origins.indexOf(assignment.came),
     assignment.wait ? 1 : 0,
     at(assignment.incoming),
@@ -181,16 +181,16 @@ function mapFrom(
 }
 
 function assignmentFrom(wireAssignment: WireAssignment, id: (index: number) => string): Assignment {
-  const [owner, replicas, term, since, came, wait, incoming, wanted, summary] = wireAssignment;
+  const [owner, replicas, term, ownershipEpoch, came, wait, incoming, wanted, summary] = wireAssignment;
   const origin = origins[came];
-  if (origin === undefined || !Number.isSafeInteger(term) || !Number.isSafeInteger(since)) {
+  if (origin === undefined || !Number.isSafeInteger(term) || !Number.isSafeInteger(ownershipEpoch)) {
     throw new Error("it has an invalid assignment");
   }
   return {
     owner: id(owner),
     replicas: replicas.map(id),
     term,
-    since,
+    ownershipEpoch,
     came: origin,
     wait: wait === 1,
     incoming: id(incoming),
@@ -211,7 +211,7 @@ function sameAssignment(a: Assignment, b: Assignment): boolean {
     a === b ||
     (a.owner === b.owner &&
       a.term === b.term &&
-      a.since === b.since &&
+      a.ownershipEpoch === b.ownershipEpoch &&
       a.came === b.came &&
       a.wait === b.wait &&
       a.summary === b.summary &&

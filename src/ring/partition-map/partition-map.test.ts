@@ -36,7 +36,7 @@ const map: fc.Arbitrary<PartitionMap> = fc
       owner: fc.constantFrom("", ...ids),
       replicas: fc.subarray(ids),
       term: number,
-      since: number,
+      ownershipEpoch: number,
       came: fc.constantFrom("empty" as const, "handover" as const, "promotion" as const),
       wait: fc.boolean(),
       incoming: fc.constantFrom("", ...ids),
@@ -121,7 +121,7 @@ describe("queries on a map", () => {
     owner: "a",
     replicas: [],
     term: 1,
-    since: 1,
+    ownershipEpoch: 1,
     came: "empty",
     wait: false,
     incoming: "",
@@ -194,10 +194,10 @@ describe("queries on a map", () => {
   test("a partition is lost if it had an owner and restarted without data", () => {
     const before = mapOf({}, {}, {}, { owner: "" }, {});
     const after = mapOf(
-      { owner: "b", since: 2 },
-      { owner: "b", since: 2, came: "promotion" },
-      { owner: "b", since: 2, came: "handover" },
-      { owner: "b", since: 2 },
+      { owner: "b", ownershipEpoch: 2 },
+      { owner: "b", ownershipEpoch: 2, came: "promotion" },
+      { owner: "b", ownershipEpoch: 2, came: "handover" },
+      { owner: "b", ownershipEpoch: 2 },
       { term: 2, replicas: ["c"] },
     );
     expect(lostPartitions(after, before)).toEqual([0]);

@@ -35,7 +35,7 @@ export interface Assignment {
   /** The epoch at which the owner or the replicas last changed. */
   readonly term: number;
   /** The epoch at which the current ownership began. Messages from an earlier ownership epoch are invalid. */
-  readonly since: number;
+  readonly ownershipEpoch: number;
   /** How the owner acquired the partition: without data, by a handover, or as a replica of an owner that died. */
   readonly came: "empty" | "handover" | "promotion";
   /** The previous owner may still be serving under peer leases, so the new one must wait until they have expired. */
@@ -119,7 +119,7 @@ const emptyAssignment: Assignment = {
   owner: "",
   replicas: [],
   term: 0,
-  since: 0,
+  ownershipEpoch: 0,
   came: "empty",
   wait: false,
   incoming: "",
@@ -320,6 +320,8 @@ export function changedPartitions(map: PartitionMap, previous: PartitionMap): nu
 export function lostPartitions(map: PartitionMap, previous: PartitionMap): number[] {
   return changedPartitions(map, previous).filter((partition) => {
     const [assignment, was] = [map.assignments[partition]!, previous.assignments[partition]!];
-    return was.owner !== "" && assignment.since !== was.since && assignment.came === "empty";
+    return (
+      was.owner !== "" && assignment.ownershipEpoch !== was.ownershipEpoch && assignment.came === "empty"
+    );
   });
 }

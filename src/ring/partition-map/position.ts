@@ -5,7 +5,7 @@
 
 export interface Position {
   /**
-   * The latest ownership epoch (`Assignment.since`) whose owner this replica has matched. 0 if unknown, because the
+   * The latest ownership epoch (`Assignment.ownershipEpoch`) whose owner this replica has matched. 0 if unknown, because the
    * replica was stored below feature level 3.
    */
   readonly epoch: number;

@@ -5,7 +5,9 @@
 import type { Assignment, Member, PartitionMap } from "./partition-map.ts";
 
 /** A partition's assignment. */
-export interface Row extends Omit<Assignment, "replicas"> {
+export interface Row extends Omit<Assignment, "replicas" | "ownershipEpoch"> {
+  /** The epoch at which the current ownership began. */
+  readonly since: number;
   /** IDs of the members that hold a replica. */
   readonly backups: readonly string[];
 }
@@ -34,8 +36,8 @@ export function releasedMapOf(map: PartitionMap): Table {
 function releasedAssignmentOf(assignment: Assignment): Row {
   let released = releasedAssignments.get(assignment);
   if (released === undefined) {
-    const { replicas, ...rest } = assignment;
-    released = { ...rest, backups: replicas };
+    const { replicas, ownershipEpoch, ...rest } = assignment;
+    released = { ...rest, since: ownershipEpoch, backups: replicas };
     releasedAssignments.set(assignment, released);
   }
   return released;

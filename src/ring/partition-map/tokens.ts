@@ -61,7 +61,7 @@ export function parseToken(text: string): [tokenEpoch: number, count: number] | 
   return [Number(text.slice(0, epochDigits)), Number(text.slice(epochDigits))];
 }
 
-/** The token of the ownership epoch `since`. It rises with each new owner of a partition, and with the map's base. */
-export function ownershipTokenOf(map: PartitionMap, since: number): string {
-  return tokenOf(tokenBaseOf(map) + since, 0);
+/** The token of an ownership epoch. It rises with each new owner of a partition, and with the map's base. */
+export function ownershipTokenOf(map: PartitionMap, ownershipEpoch: number): string {
+  return tokenOf(tokenBaseOf(map) + ownershipEpoch, 0);
 }

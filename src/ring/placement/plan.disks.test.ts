@@ -51,7 +51,16 @@ function reports(
 }
 
 function assignment(owner: string, ...replicas: string[]): Assignment {
-  return { owner, replicas, term: 1, since: 1, came: "empty", wait: false, incoming: "", wanted: replicas };
+  return {
+    owner,
+    replicas,
+    term: 1,
+    ownershipEpoch: 1,
+    came: "empty",
+    wait: false,
+    incoming: "",
+    wanted: replicas,
+  };
 }
 
 const [a, b, c] = [started("a", 1), started("b", 1), started("c", 1)];
@@ -76,8 +85,8 @@ describe("when all nodes have died", () => {
       "aaa-a-",
     );
     // The other disks may no longer be used, because this owner has accepted writes since.
-    expect(next.assignments[0]).toMatchObject({ owner: "a", replicas: [], since: 6 });
-    expect(next.assignments[3]).toMatchObject({ owner: "b", replicas: ["c"], since: 1 });
+    expect(next.assignments[0]).toMatchObject({ owner: "a", replicas: [], ownershipEpoch: 6 });
+    expect(next.assignments[3]).toMatchObject({ owner: "b", replicas: ["c"], ownershipEpoch: 1 });
     const b2 = started("b", 2);
     const after = plan(next, [a2, ...dead(c), b2], { ...replicas, disks: reports(["b", [1, 2], all]) })!;
     expect(after.assignments.every(({ came }) => came === "promotion")).toBe(true);
@@ -113,7 +122,7 @@ describe("when all nodes have died", () => {
       // The partitions that b or c hold keep waiting for them.
       expect(owners(next)).toBe("bcbbcc");
       expect(next.assignments.every(({ came }) => came === "empty")).toBe(true);
-      expect(next.assignments[0]).toMatchObject({ owner: "b", replicas: [], since: 1 });
+      expect(next.assignments[0]).toMatchObject({ owner: "b", replicas: [], ownershipEpoch: 1 });
     }
   });
 

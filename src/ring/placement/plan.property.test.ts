@@ -58,7 +58,7 @@ function possible(map: PartitionMap, partition: number): Change[] {
   const lives = (id: string): boolean => memberOf(map, id)?.dead === "";
   if (!lives(assignment.owner)) return [];
   const change = (kind: Change["kind"], id: string): Change => {
-    return { partition, since: assignment.since, kind, member: memberOf(map, id)! };
+    return { partition, since: assignment.ownershipEpoch, kind, member: memberOf(map, id)! };
   };
   const changes: Change[] = [];
   const lacking = [...new Set([assignment.incoming, ...assignment.wanted])].filter(
@@ -182,7 +182,7 @@ type Fate = "stays" | "promoted" | "empty" | "orphan" | "nothing";
 
 /** Checks the assignment's owner and replicas, which normally only the owner changes. */
 function checkOwner(old: Assignment, assignment: Assignment, view: View, epoch: number): Fate {
-  const began = { term: epoch, since: epoch };
+  const began = { term: epoch, ownershipEpoch: epoch };
   if (view.lives(old.owner)) {
     const replicas = old.replicas.filter((id) => !view.isTaken(id));
     const term = replicas.length < old.replicas.length ? epoch : old.term;
@@ -340,9 +340,12 @@ describe("over any history", () => {
             world.map = checkStep(world.map, world.members.slice(), replicaCount);
             world.map.assignments.forEach((assignment, i) => {
               expect(
-                assignment.term >= old.assignments[i]!.term && assignment.since >= old.assignments[i]!.since,
+                assignment.term >= old.assignments[i]!.term &&
+                  assignment.ownershipEpoch >= old.assignments[i]!.ownershipEpoch,
               ).toBe(true);
-              expect(assignment.since <= assignment.term && assignment.term <= world.map.epoch).toBe(true);
+              expect(assignment.ownershipEpoch <= assignment.term && assignment.term <= world.map.epoch).toBe(
+                true,
+              );
             });
           }
           converge(world, replicaCount);

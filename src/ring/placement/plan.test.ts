@@ -17,7 +17,7 @@ function assignment(owner: string, extra: Partial<Assignment> = {}): Assignment 
     owner,
     replicas: [],
     term: 1,
-    since: 1,
+    ownershipEpoch: 1,
     came: "empty",
     wait: false,
     incoming: "",
@@ -27,7 +27,7 @@ function assignment(owner: string, extra: Partial<Assignment> = {}): Assignment 
 }
 
 /** The fields of an assignment whose owner changed in the map after {@link mapOf}. */
-const begun = { term: 6, since: 6 };
+const begun = { term: 6, ownershipEpoch: 6 };
 
 /** A map at epoch 5 with these assignments. */
 function mapOf(of: readonly Member[], assignments: readonly Assignment[]): PartitionMap {
@@ -178,7 +178,7 @@ describe("a dead owner", () => {
     const after = plan(before, [member("a"), member("b", { dead: "gone" }), member("c")], noReplicas)!;
     after.assignments.forEach((r, i) => {
       const old = before.assignments[i]!;
-      expect(r).toEqual(old.owner === "b" ? { ...old, owner: r.owner, term: 2, since: 2 } : old);
+      expect(r).toEqual(old.owner === "b" ? { ...old, owner: r.owner, term: 2, ownershipEpoch: 2 } : old);
     });
     expect(after.members).toEqual(members("a", "c"));
     expect(plan(before, members("a", "c"), noReplicas)).toEqual(after);
@@ -235,7 +235,13 @@ describe("a dead owner", () => {
   });
 
   test("whose successor dies during the takeover delay makes the next owner wait too", () => {
-    const promoted = assignment("a", { came: "promotion", wait: true, replicas: ["b"], term: 4, since: 4 });
+    const promoted = assignment("a", {
+      came: "promotion",
+      wait: true,
+      replicas: ["b"],
+      term: 4,
+      ownershipEpoch: 4,
+    });
     const of = [goneA, member("b")];
     const after = plan(mapOf(members("a", "b"), [promoted, { ...promoted, replicas: [] }]), of, noReplicas)!;
     expect(after.assignments).toEqual([
@@ -245,7 +251,7 @@ describe("a dead owner", () => {
   });
 
   test("that is silent and has no replicas needs no takeover delay", () => {
-    const before = mapOf(members("a", "b"), [assignment("a", { term: 4, since: 3 })]);
+    const before = mapOf(members("a", "b"), [assignment("a", { term: 4, ownershipEpoch: 3 })]);
     expect(plan(before, [silentA, member("b")], { replicaCount: 1 })!.assignments).toEqual([
       assignment("b", begun),
     ]);
@@ -264,7 +270,7 @@ describe("a dead owner", () => {
     expect(plan(after, silent, { replicaCount: 2 })).toBeUndefined();
 
     const proven = silent.map((m) => (m.id === "c" ? { ...m, dead: "gone" as const } : m));
-    const emptied = assignment("d", { term: 7, since: 7, wait: true });
+    const emptied = assignment("d", { term: 7, ownershipEpoch: 7, wait: true });
     expect(plan(after, proven, { replicaCount: 2 })!.assignments).toEqual([emptied, assignment("d")]);
     const ownerProven = silent.map((m) => (m.id === "a" ? { ...m, dead: "gone" as const } : m));
     expect(plan(after, ownerProven, { replicaCount: 2 })!.assignments[0]).toEqual({
@@ -287,8 +293,8 @@ describe("a dead owner", () => {
   test("that was the last member leaves its partitions unowned, at a new term", () => {
     const after = plan(stableMapOf(members("a"), 2), [], noReplicas)!;
     expect(after.assignments).toEqual([
-      assignment("", { term: 2, since: 2 }),
-      assignment("", { term: 2, since: 2 }),
+      assignment("", { term: 2, ownershipEpoch: 2 }),
+      assignment("", { term: 2, ownershipEpoch: 2 }),
     ]);
     expect(after.members).toEqual([]);
     expect(plan(after, [], noReplicas)).toBeUndefined();
@@ -314,11 +320,16 @@ describe("a new incarnation", () => {
     expect(after.members).toEqual([member("a"), member("c"), b2]);
     // The id now refers to the new incarnation, so no assignment may list it as a replica.
     expect(
-      after.assignments.map(({ owner, replicas, term, since }) => ({ owner, replicas, term, since })),
+      after.assignments.map(({ owner, replicas, term, ownershipEpoch }) => ({
+        owner,
+        replicas,
+        term,
+        ownershipEpoch,
+      })),
     ).toEqual([
-      { owner: "c", replicas: [], term: 6, since: 6 },
-      { owner: "c", replicas: [], term: 6, since: 1 },
-      { owner: "a", replicas: [], term: 6, since: 1 },
+      { owner: "c", replicas: [], term: 6, ownershipEpoch: 6 },
+      { owner: "c", replicas: [], term: 6, ownershipEpoch: 1 },
+      { owner: "a", replicas: [], term: 6, ownershipEpoch: 1 },
     ]);
     expect([...targets(after).values()]).toEqual([1, 1, 1]);
   });
@@ -327,7 +338,7 @@ describe("a new incarnation", () => {
     const after = plan(before, [member("a"), member("c"), b2], { replicaCount: 1 })!;
     expect(after.assignments.map((r) => r.wait)).toEqual([false, true, true]);
     const silentC = plan(after, [member("a"), member("c", { dead: "silent" }), b2], { replicaCount: 1 })!;
-    expect(silentC.assignments[1]).toMatchObject({ came: "empty", since: 7, wait: true });
+    expect(silentC.assignments[1]).toMatchObject({ came: "empty", ownershipEpoch: 7, wait: true });
     const more = mapOf(members("a", "b", "c"), [assignment("a", { replicas: ["b", "c"] })]);
     expect(plan(more, [member("a"), member("c"), b2], { replicaCount: 1 })!.assignments[0]).toMatchObject({
       replicas: ["c"],

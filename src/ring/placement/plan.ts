@@ -346,7 +346,7 @@ function withLiveOwner(
       const wait =
         assignment.wait ||
         (disposition === "restored" ? holdersOf(assignment).some(isUncertain) : ownerIsSilent);
-      return { ...assignment, owner, replicas, term: epoch, since: epoch, came: "promotion", wait };
+      return { ...assignment, owner, replicas, term: epoch, ownershipEpoch: epoch, came: "promotion", wait };
     }
     case "empty": {
       const owner = idOf(layout.target[partition]!);
@@ -359,7 +359,7 @@ function withLiveOwner(
         owner,
         replicas: [],
         term: epoch,
-        since: epoch,
+        ownershipEpoch: epoch,
         came: "empty",
         wait,
       };

@@ -57,7 +57,7 @@ function nonHolderFilter(
   states: MemberStates,
 ): (other: Candidate) => boolean {
   const [best] = newest(named);
-  const isComparable = ({ epoch }: Position): boolean => epoch !== 0 && epoch <= assignment.since;
+  const isComparable = ({ epoch }: Position): boolean => epoch !== 0 && epoch <= assignment.ownershipEpoch;
   if (hasPausedHolder(assignment, states)) return () => false;
   if (best !== undefined) {
     return ({ position }) =>
@@ -80,12 +80,12 @@ function awaitsDisk(assignment: Assignment, { dead }: MemberStates): boolean {
 /** Whether an operator's recovery lets a holder continue from a folder other than the one that the map names. */
 function isRecovered(assignment: Assignment, { folders, returned }: MemberStates): boolean {
   return holdersOf(assignment).some(
-    (id) => !returned.has(id) && assignment.since <= (folders.get(id)?.recoveredEpoch ?? 0),
+    (id) => !returned.has(id) && assignment.ownershipEpoch <= (folders.get(id)?.recoveredEpoch ?? 0),
   );
 }
 
 function predates({ epoch }: Position, assignment: Assignment): boolean {
-  return epoch !== 0 && epoch < assignment.since;
+  return epoch !== 0 && epoch < assignment.ownershipEpoch;
 }
 
 /**

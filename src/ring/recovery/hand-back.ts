@@ -125,7 +125,7 @@ export class HandBack {
         ...assignments[partition]!,
         ...holders,
         term: epoch,
-        since: epoch,
+        ownershipEpoch: epoch,
         came: "promotion",
         summary,
       };

@@ -190,7 +190,7 @@ async function until(condition: () => boolean, timeoutMs: number, what: string):
 
 const isBack = (node: Node): boolean => node.map.history!.restoredFrom > 0;
 const owners = (map: PartitionMap): string =>
-  map.assignments.map((assignment) => `${assignment.owner}@${assignment.since}`).join(" ");
+  map.assignments.map((assignment) => `${assignment.owner}@${assignment.ownershipEpoch}`).join(" ");
 const has = (node: Node, event: string): boolean => node.events.includes(event);
 
 /** Publishes a map in which every assignment has a new term, as a planner would. Only `by` receives it. */
@@ -204,7 +204,7 @@ async function publishUnheard(by: Node, ...others: Node[]): Promise<void> {
     ...assignment,
     owner: by.id,
     term: epoch,
-    since: epoch,
+    ownershipEpoch: epoch,
   }));
   await bucket.update("table", encodeMap({ ...map, epoch, assignments }), entry.revision);
   await until(() => by.map.epoch === epoch, 1_000, "one member has the new map");

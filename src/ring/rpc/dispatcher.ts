@@ -40,7 +40,7 @@ export interface DispatcherOptions {
   readonly nodeId: string;
   readonly handlers: ReadonlyMap<string, Registered>;
   readonly slow: SlowHandlers;
-  admission(partition: number, since: number): Admission;
+  admission(partition: number, ownershipEpoch: number): Admission;
   ownershipOf(partition: number): Pick<KeyContext, "token" | "signal">;
 }
 
@@ -110,7 +110,7 @@ export class Dispatcher {
   }
 
   #admissionOf({ partition, attempt }: OwnerCall): Admission {
-    const admission = this.#options.admission(partition, attempt.since);
+    const admission = this.#options.admission(partition, attempt.ownershipEpoch);
     return typeof admission === "number" && attempt.depth > admission ? "start" : admission;
   }
 

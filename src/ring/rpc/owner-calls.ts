@@ -107,7 +107,7 @@ class PendingOwnerCall implements Resolvers {
 /** The calls to one partition. */
 interface Route {
   /** The ownership epoch to which the unconfirmed calls were sent. */
-  since: number;
+  ownershipEpoch: number;
   /** The number of calls that were sent and may still come back. */
   unconfirmed: number;
   readonly held: PendingOwnerCall[];
@@ -175,9 +175,10 @@ export class OwnerCalls {
     const { map, nodeId } = this.#options.ring;
     const { partition } = call.request;
     const route = this.#routeOf(partition);
-    const { owner: id, since } = map.assignments[partition]!;
+    const { owner: id, ownershipEpoch } = map.assignments[partition]!;
     const owner = memberOf(map, id);
-    const wouldOvertake = route.held.length > 0 || (route.unconfirmed > 0 && route.since !== since);
+    const wouldOvertake =
+      route.held.length > 0 || (route.unconfirmed > 0 && route.ownershipEpoch !== ownershipEpoch);
     if (this.#isClosed) call.reject(new RingcacheError("CLOSED", "the ring was closed"));
     else if (!(leftMs > 0))
       call.reject(new RingcacheError("DEADLINE_EXCEEDED", `no node served partition ${partition} in time`));
@@ -185,9 +186,9 @@ export class OwnerCalls {
     else {
       const waitMs = Math.ceil(leftMs - Math.min(replyMsMax, leftMs / 10));
       const depth = call.parent === undefined ? 0 : Math.min(call.parent.depth + 1, depthMax);
-      const attempt = { since, waitMs, depth, readsClones: true };
+      const attempt = { ownershipEpoch, waitMs, depth, readsClones: true };
       const sent = new SentCall(call, route, id, () => this.#hold(route, call));
-      route.since = since;
+      route.ownershipEpoch = ownershipEpoch;
       if (id === nodeId) this.#sendLocally(call, sent, attempt, leftMs);
       else this.#sendRemotely(call, sent, owner, attempt, leftMs);
     }
@@ -243,7 +244,7 @@ export class OwnerCalls {
   #routeOf(partition: number): Route {
     let route = this.#routes.get(partition);
     if (route === undefined) {
-      route = { since: 0, unconfirmed: 0, held: [] };
+      route = { ownershipEpoch: 0, unconfirmed: 0, held: [] };
       this.#routes.set(partition, route);
     }
     return route;

@@ -110,7 +110,7 @@ test("a call to a partition that isn't served here runs nothing", async () => {
   };
   const call = async (partition: number) => {
     const frame = encodeKeyedCall(Buffer.from("key"), "count", 1, partition);
-    setAttempt(frame, { since: 0, waitMs: 1_000, depth: 0, readsClones: false });
+    setAttempt(frame, { ownershipEpoch: 0, waitMs: 1_000, depth: 0, readsClones: false });
     return decodeAnswer(await ask(handlers, frame, owns), "count", "b");
   };
   expect(await call(8)).toEqual({ notOwner: true, payload: undefined });

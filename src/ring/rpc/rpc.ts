@@ -138,7 +138,7 @@ const readsClonesBit = 128;
 /** What one attempt of a keyed call tells the owner. */
 export interface Attempt {
   /** The ownership epoch to which the call is addressed. It starts in no other. */
-  readonly since: number;
+  readonly ownershipEpoch: number;
   /** How long the call may wait for its start. */
   readonly waitMs: number;
   /** How many running handlers have led to the call, up to {@link depthMax}. A nested call has at least 1. */
@@ -163,9 +163,9 @@ export function encodeKeyedCall(
   return frame;
 }
 
-export function setAttempt(frame: Buffer, { depth, readsClones, since, waitMs }: Attempt): void {
+export function setAttempt(frame: Buffer, { depth, readsClones, ownershipEpoch, waitMs }: Attempt): void {
   frame.writeUInt8(readsClones ? depth | readsClonesBit : depth, 0);
-  frame.writeDoubleBE(since, 1);
+  frame.writeDoubleBE(ownershipEpoch, 1);
   frame.writeDoubleBE(waitMs, 9);
 }
 
@@ -174,7 +174,7 @@ export function attemptOf(frame: Buffer): Attempt {
   return {
     depth: first & depthMax,
     readsClones: first >= readsClonesBit,
-    since: frame.readDoubleBE(1),
+    ownershipEpoch: frame.readDoubleBE(1),
     waitMs: frame.readDoubleBE(9),
   };
 }

@@ -204,10 +204,10 @@ export class Candidacy {
     const asked = [this.#members(), others.filter((one) => one.host !== self.host)].flatMap((nodes) =>
       this.#sample(nodes, sampleSize),
     );
-    const [witness] = this.#sample(await this.#answering(asked), 1);
+    const [observer] = this.#sample(await this.#answering(asked), 1);
     const connected = asked.find((node) => peers.isConnected(node));
     const silence = connected === undefined ? "no answer" : slowReason(connected);
-    const why = witness ? await connectivity.checkFrom(witness, self).catch(() => undefined) : silence;
+    const why = observer ? await connectivity.checkFrom(observer, self).catch(() => undefined) : silence;
     if (!this.#isJoining || why === undefined) return;
     const nowMs = runtime.monotonicMs();
     this.#slow = isSlow(why) ? { why, sinceMs: this.#slow?.sinceMs ?? nowMs } : undefined;

@@ -10,9 +10,14 @@ test("a replica's clock observes every unsaved write, whether or not it changes 
   const key = keyOf(Buffer.concat([backedPrefixOf("rows"), Buffer.from("1")]));
   for (const [i, value] of ["9", "10", "11"].entries()) {
     const [version, writtenUs] = [i + 1, 1_000 * (i + 1)];
-    const extension = encodeExtension({ ...noExtension, writtenSince: 1, writtenAt: version, writtenUs });
+    const extension = encodeExtension({
+      ...noExtension,
+      writtenTokenEpoch: 1,
+      writtenAt: version,
+      writtenUs,
+    });
     const stored = spanOf(Buffer.concat([extension, Buffer.from(value)]));
-    store.access.set(store.hash(key), key, stored, 0, version, Flag.exempt + extension.length);
+    store.access.set(store.hash(key), key, stored, 0, version, Flag.unsaved + extension.length);
     expect(stores.memory.writeClock.latestUs).toBe(writtenUs);
   }
 });

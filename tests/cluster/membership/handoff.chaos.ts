@@ -19,8 +19,8 @@ async function joining(stage: Stage): Promise<NodeProcess> {
 }
 
 /** Counts the partitions whose move or replica sync is unfinished. */
-async function interrupted(witness: NodeProcess): Promise<number> {
-  const { moving_partitions, copying_partitions } = await witness.status();
+async function interrupted(observer: NodeProcess): Promise<number> {
+  const { moving_partitions, copying_partitions } = await observer.status();
   return moving_partitions + copying_partitions;
 }
 

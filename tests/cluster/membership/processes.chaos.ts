@@ -50,12 +50,12 @@ describe.each(backends)("with $name", ({ name, start }) => {
     const title = `SIGSTOP of ${who} for longer than any operation waits, then SIGCONT`;
     await onStage({ ...optionsOf(title), thinkMs: 300 }, async (stage) => {
       const victim = await choose(stage);
-      const [witness] = stage.others(victim);
+      const [observer] = stage.others(victim);
       const fencings = victim.node.events("fenced").length;
       victim.state = "failing";
       victim.node.signal("SIGSTOP");
       const owns = async (): Promise<number> =>
-        (await witness!.node.stats()).ring.partitions_by_node[victim.id] ?? 0;
+        (await observer!.node.stats()).ring.partitions_by_node[victim.id] ?? 0;
       await Promise.all([
         pause(stoppedMs),
         eventually(owns, (count) => count === 0, `${victim.id} owns nothing any more`),

@@ -59,8 +59,8 @@ test("a node that can't get its share of partitions becomes ready after --ready-
   try {
     const one = await cluster.start("one");
     const two = await cluster.start("two");
-    const witness = await cluster.start("witness");
-    await settled([one, two, witness]);
+    const observer = await cluster.start("observer");
+    await settled([one, two, observer]);
     // The next node needs partitions and replicas from this one, which still counts as alive.
     two.signal("SIGSTOP");
     const three = await cluster.start("three");

@@ -88,9 +88,9 @@ const cases: readonly Case[] = [
 
 /** Cuts the node off for a while, then expects it to own partitions again. */
 async function cutOff(stage: Stage, network: Network, victim: Endpoint, begin: Case["begin"]): Promise<void> {
-  const [witness] = stage.others(victim);
+  const [observer] = stage.others(victim);
   const owns = async (): Promise<number> =>
-    (await witness!.node.stats()).ring.partitions_by_node[victim.id] ?? 0;
+    (await observer!.node.stats()).ring.partitions_by_node[victim.id] ?? 0;
   victim.state = "failing";
   const end = begin(
     network,

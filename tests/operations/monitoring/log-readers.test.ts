@@ -19,13 +19,13 @@ import { type NatsServer, startNatsServer } from "../../support/servers/nats.ts"
 let nats: NatsServer;
 let cluster: Cluster;
 /** A node whose log works normally. */
-let witness: NodeProcess;
+let observer: NodeProcess;
 let folder: string;
 
 beforeAll(async () => {
   nats = await startNatsServer();
   cluster = new Cluster(nats.url, ["-platform", "readers", "--log-level", "debug"]);
-  witness = await cluster.start("witness");
+  observer = await cluster.start("observer");
   folder = mkdtempSync(join(tmpdir(), "ringcache-log-"));
 });
 afterAll(async () => {
@@ -180,6 +180,6 @@ test("a usage error exits with code 2 even if stderr isn't writable", async () =
 });
 
 test("no node with an unwritable log was declared dead", () => {
-  expect(witness.events("node-died")).toEqual([]);
-  expect(witness.events("member-joined")).toHaveLength(5);
+  expect(observer.events("node-died")).toEqual([]);
+  expect(observer.events("member-joined")).toHaveLength(5);
 });

@@ -180,7 +180,7 @@ export class Watchdog {
         }
         if (owner !== "") this.#violation("owners", `${owner} and ${id} both serve partition ${partition}`);
         owner = id;
-        const ownershipEpoch = `${partition}/${ring.map.assignments[partition]!.since}`;
+        const ownershipEpoch = `${partition}/${ring.map.assignments[partition]!.ownershipEpoch}`;
         const other = this.#ownershipEpochs.get(ownershipEpoch) ?? ring.incarnation;
         if (other !== ring.incarnation)
           this.#violation(
@@ -211,7 +211,8 @@ export class Watchdog {
    */
   #checkReplicas(): void {
     this.#eachReplica((partition, owner, id, replica) => {
-      if (replica === undefined || replica.since !== owner.since || replica.lsn < owner.lsn) return;
+      if (replica === undefined || replica.ownershipEpoch !== owner.ownershipEpoch || replica.lsn < owner.lsn)
+        return;
       if (replica.lsn > owner.lsn) {
         this.#violation("divergence", `partition ${partition}: ${id} is ahead of its owner`);
       } else if (replica.digest() !== owner.digest()) {
@@ -302,18 +303,19 @@ export class Watchdog {
     const what = `partition ${partition} in map ${map.epoch}`;
     // No ownership epoch begins for a dead owner whose disk is being waited for.
     const isAwaited = memberOf(map, assignment.owner)?.dead !== "";
-    const ownershipEpoch = (assignment.owner !== was.owner && !isAwaited) || assignment.since !== was.since;
+    const isNewOwnership =
+      (assignment.owner !== was.owner && !isAwaited) || assignment.ownershipEpoch !== was.ownershipEpoch;
     if (
       assignment.owner !== was.owner ||
-      ownershipEpoch ||
+      isNewOwnership ||
       assignment.replicas.join() !== was.replicas.join()
     ) {
       if (assignment.term !== map.epoch)
         this.#violation("term", `${what}: the assignment changed without a new term`);
     }
-    if (ownershipEpoch && assignment.since !== map.epoch)
+    if (isNewOwnership && assignment.ownershipEpoch !== map.epoch)
       this.#violation("term", `${what}: a new ownership epoch differs from the map epoch`);
-    if (ownershipEpoch && assignment.came !== "empty") {
+    if (isNewOwnership && assignment.came !== "empty") {
       if (assignment.came === "handover") {
         this.handoffs++;
         this.#handedOver(was, partition, before);
@@ -395,11 +397,11 @@ export class Watchdog {
       const was = before.assignments[partition]!;
       if (
         assignment.term < was.term ||
-        assignment.since < was.since ||
+        assignment.ownershipEpoch < was.ownershipEpoch ||
         assignment.term > after.epoch ||
-        assignment.since > assignment.term
+        assignment.ownershipEpoch > assignment.term
       ) {
-        const change = `term ${was.term} to ${assignment.term}, ownership epoch ${was.since} to ${assignment.since}`;
+        const change = `term ${was.term} to ${assignment.term}, ownership epoch ${was.ownershipEpoch} to ${assignment.ownershipEpoch}`;
         this.#violation("term", `partition ${partition}: ${change} in map ${after.epoch} ${where}`);
       }
     });

@@ -27,7 +27,7 @@ export const backed = {
   trustUnsavedFromDisk: [
     {
       file: "engine/keyspace/keyspace.ts",
-      code: "entry.extension.writtenSince < this.born",
+      code: "entry.extension.writtenTokenEpoch < this.tokenEpoch",
       becomes: "false",
     },
   ],

@@ -17,7 +17,7 @@ export const replication = {
   acceptOlderTerm: [
     {
       file: "node/replication/replicas.ts",
-      code: "if (isVoid || replica.since < this.#options.since(partition)) return Refusal.void;",
+      code: "if (isVoid || replica.ownershipEpoch < this.#options.ownershipEpoch(partition)) return Refusal.void;",
       becomes: "if (replica === undefined) return 0;",
     },
     { file: "node/replication/replicas.ts", code: "lsn !== replica.lsn + 1", becomes: "false" },

@@ -102,7 +102,7 @@ export const state = {
   overtakeResentCall: [
     {
       file: "ring/rpc/owner-calls.ts",
-      code: "route.unconfirmed > 0 && route.since !== since",
+      code: "route.unconfirmed > 0 && route.ownershipEpoch !== ownershipEpoch",
       becomes: "false",
     },
   ],

@@ -232,7 +232,7 @@ export class AppWorld {
 
   #ownershipEpochOf(of: Row): string {
     const assignment = this.#map?.assignments[this.#partitionOf(of)];
-    return `${assignment?.owner} ${assignment?.since}`;
+    return `${assignment?.owner} ${assignment?.ownershipEpoch}`;
   }
 }
 

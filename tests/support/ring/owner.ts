@@ -214,7 +214,7 @@ export class Owner {
 
   /**
    * Publishes the latest map with the given assignments changed, and waits until this node has it. Unless
-   * specified, `since` advances when the owner changes, and `term` when the owner or replicas change.
+   * specified, `ownershipEpoch` advances when the owner changes, and `term` when the owner or replicas change.
    */
   async publish(
     assignments: Record<number, Partial<Assignment>>,
@@ -230,7 +230,7 @@ export class Owner {
           const change = assignments[partition];
           if (change === undefined) return assignment;
           const owned =
-            change.owner !== undefined && change.owner !== assignment.owner ? { since: epoch } : {};
+            change.owner !== undefined && change.owner !== assignment.owner ? { ownershipEpoch: epoch } : {};
           const copies = change.owner !== undefined || change.replicas !== undefined ? { term: epoch } : {};
           return { ...assignment, ...owned, ...copies, ...change };
         }),

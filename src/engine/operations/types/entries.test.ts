@@ -53,14 +53,14 @@ const get = (key = "k"): string | undefined => {
 test("a version still matches once its text has carried the LSN into the token epoch", () => {
   keyspace.host = { tokenBase: () => 4e11 };
   lsn = 12e12;
-  const { since, lsn: written } = put("one");
-  const carried = { since: since + 2, lsn: written - 10e12 };
-  expect(one(Code.guard, { numbers: [carried.lsn, carried.since] })).toBe(1);
+  const { tokenEpoch, lsn: written } = put("one");
+  const carried = { tokenEpoch: tokenEpoch + 2, lsn: written - 10e12 };
+  expect(one(Code.guard, { numbers: [carried.lsn, carried.tokenEpoch] })).toBe(1);
   for (const wrong of [
-    { ...carried, since },
-    { since: since - 1, lsn: written + 5e12 },
+    { ...carried, tokenEpoch },
+    { tokenEpoch: tokenEpoch - 1, lsn: written + 5e12 },
   ]) {
-    expect(one(Code.guard, { numbers: [wrong.lsn, wrong.since] })).toBe(0);
+    expect(one(Code.guard, { numbers: [wrong.lsn, wrong.tokenEpoch] })).toBe(0);
     expect(put("two", { if: wrong }).stored).toBe(false);
   }
   expect(put("two", { if: carried }).stored).toBe(true);
@@ -116,12 +116,12 @@ test("a negative entry is visible to find, but not to get or exists", () => {
 });
 
 test("a condition on the version holds until the entry changes", () => {
-  const { since, lsn: first } = put("a");
-  expect(since).toBe(7);
-  const second = put("b", { if: { since, lsn: first } });
-  expect(second).toEqual({ stored: true, since, lsn: first + 1 });
-  expect(put("c", { if: { since, lsn: first } })).toEqual({ ...second, stored: false });
-  expect(put("c", { if: { since: since - 1, lsn: second.lsn } }).stored).toBe(false);
+  const { tokenEpoch, lsn: first } = put("a");
+  expect(tokenEpoch).toBe(7);
+  const second = put("b", { if: { tokenEpoch, lsn: first } });
+  expect(second).toEqual({ stored: true, tokenEpoch, lsn: first + 1 });
+  expect(put("c", { if: { tokenEpoch, lsn: first } })).toEqual({ ...second, stored: false });
+  expect(put("c", { if: { tokenEpoch: tokenEpoch - 1, lsn: second.lsn } }).stored).toBe(false);
   expect([put("c", { if: "absent" }).stored, get()]).toEqual([false, "b"]);
 });
 

@@ -43,8 +43,8 @@ import type { Execute } from "./strings.ts";
 
 /** Increases with every change of a key, even across data loss and failovers. */
 export interface Version {
-  /** The token epoch since which no acknowledged write was lost. See `Keyspace.born`. */
-  readonly since: number;
+  /** The token epoch since which no acknowledged write was lost. See `Keyspace.tokenEpoch`. */
+  readonly tokenEpoch: number;
   readonly lsn: number;
   /** Whether the entry is stale. Becoming stale counts as a change of version. */
   readonly isStale?: boolean;
@@ -120,11 +120,11 @@ const conditions = PutFlag.ifAbsent | PutFlag.ifPresent | PutFlag.ifVersion | Pu
 
 export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operation {
   const { expiry = 0, staleMs = 0, idleMs = 0, plainBytes = 0, flags = 0, tags = [] } = put;
-  const [since, lsn] =
+  const [tokenEpoch, lsn] =
     put.token !== undefined
       ? [put.token.ownershipEpoch, put.token.id]
       : typeof put.if === "object" && "lsn" in put.if
-        ? [put.if.since, put.if.lsn]
+        ? [put.if.tokenEpoch, put.if.lsn]
         : [0, 0];
   const expected = typeof put.if === "object" && "value" in put.if ? put.if.value : undefined;
   const entryFlags =
@@ -140,7 +140,7 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
   numbers[At.put.idleMs] = idleMs;
   numbers[At.put.plainBytes] = plainBytes;
   numbers[At.put.entryFlags] = entryFlags;
-  numbers[At.put.since] = since;
+  numbers[At.put.tokenEpoch] = tokenEpoch;
   numbers[At.put.lsn] = lsn;
   if (put.turn !== undefined) numbers[At.putInTurn.turn] = put.turn;
   const tagsAt = tagsAtOf(expected);
@@ -198,10 +198,10 @@ export interface PutResult extends Version {
  * it is missing).
  */
 export function storedOf(result: Result): PutResult {
-  const [stored, since, lsn, isContended] = result as readonly [number, number, number, number?];
+  const [stored, tokenEpoch, lsn, isContended] = result as readonly [number, number, number, number?];
   return isContended === 1
-    ? { stored: stored === 1, since, lsn, isContended: true }
-    : { stored: stored === 1, since, lsn };
+    ? { stored: stored === 1, tokenEpoch, lsn, isContended: true }
+    : { stored: stored === 1, tokenEpoch, lsn };
 }
 
 /** Executes an operation built by {@link putOf}. See {@link Put} for the options. */
@@ -215,7 +215,7 @@ export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
   const idleMs = numbers[At.put.idleMs]!;
   const plainBytes = numbers[At.put.plainBytes]!;
   const given = numbers[At.put.entryFlags]!;
-  const since = numbers[At.put.since]!;
+  const tokenEpoch = numbers[At.put.tokenEpoch]!;
   const lsn = numbers[At.put.lsn]!;
   if (tags.length > tagsMax || tags.some(({ length }) => length > tagBytesMax)) {
     return { failure: `ERR an entry can have at most ${tagsMax} tags of ${tagBytesMax} bytes` };
@@ -226,7 +226,7 @@ export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
     const found = foundResult(value, given & givenFlags, plainBytes, basis === Basis.stale, tags);
     const isNothing = (given & Flag.nothing) !== 0;
     const unconditional = { code: Code.put, keys, values, numbers, flags: flags & ~PutFlag.ofToken };
-    const token = { ownershipEpoch: since, id: lsn };
+    const token = { ownershipEpoch: tokenEpoch, id: lsn };
     return completeLoad(keyspace, key, {
       token,
       basis,
@@ -240,8 +240,8 @@ export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
   if (condition !== 0) {
     const before =
       condition === PutFlag.ifVersion ? keyspace.find(key) : entryFor(keyspace, key, given, tags);
-    if (!holds(before, flags, expected, lsn + keyspace.carriedLsns(since)))
-      return [0, before === undefined ? 0 : keyspace.born, before?.writtenAt ?? 0];
+    if (!holds(before, flags, expected, lsn + keyspace.carriedLsns(tokenEpoch)))
+      return [0, before === undefined ? 0 : keyspace.tokenEpoch, before?.writtenAt ?? 0];
   }
   const endsAtMs = expiryAt(expiry, keyspace.nowMs);
   const extension = {
@@ -255,7 +255,11 @@ export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
   if (isLarge(given)) return tooLarge;
   if ((given & Flag.collection) !== 0 && !isTimed(given) && idleMs + staleMs + tags.length === 0) {
     return (
-      storeCollection(keyspace, key, typeOf(given), value, endsAtMs) ?? [1, keyspace.born, keyspace.version]
+      storeCollection(keyspace, key, typeOf(given), value, endsAtMs) ?? [
+        1,
+        keyspace.tokenEpoch,
+        keyspace.version,
+      ]
     );
   }
   store(
@@ -267,7 +271,7 @@ export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
     extension,
     (flags & PutFlag.dated) !== 0,
   );
-  return [1, keyspace.born, keyspace.version];
+  return [1, keyspace.tokenEpoch, keyspace.version];
 };
 
 /** The entry that a condition on the key's existence or value refers to. */
@@ -343,8 +347,8 @@ export const putRecord: Execute = (keyspace, { keys, values, numbers }) => {
 };
 
 /** Ends its atomic batch unless the entry still has that version. */
-export function guardOf(key: Uint8Array, { since, lsn }: Version): Operation {
-  return operation(Code.guard, [key], { versions: [lsn, since] });
+export function guardOf(key: Uint8Array, { tokenEpoch, lsn }: Version): Operation {
+  return operation(Code.guard, [key], { versions: [lsn, tokenEpoch] });
 }
 
 /** Removes the entry if it still has that version. Its result says whether it did: see {@link wasRemoved}. */
@@ -460,7 +464,7 @@ export function resultOf(
     spanOf(value),
     (entry.flags & (givenFlags | Flag.exempt)) >>> 0,
     // A stale entry of a backed cache is saved under the version of its write.
-    (isStale && extension.writtenSince) || keyspace.born,
+    (isStale && extension.writtenTokenEpoch) || keyspace.tokenEpoch,
     writtenAt,
     isStale ? 1 : 0,
     isStale && endsAtMs === 0 ? staleMs : ttlMsAt(isStale ? endsAtMs : expiresAtMs, keyspace.nowMs),
@@ -489,14 +493,15 @@ function foundResult(
 export function foundOf(result: Result): Found | undefined {
   if (result === null) return undefined;
   const fields = result as FoundResult;
-  const [value, flags, since, lsn, isStale, ttlMs, ageMs, plainBytes, tags, lifeMs, idleMs, staleMs] = fields;
+  const [value, flags, tokenEpoch, lsn, isStale, ttlMs, ageMs, plainBytes, tags, lifeMs, idleMs, staleMs] =
+    fields;
   const options = optionsOfFlags(flags);
   return {
     value: value.buffer,
     flags: options.flags,
     isExempt: options.isExempt,
     isCounter: options.isCounter,
-    version: { since, lsn, isStale: isStale === 1 },
+    version: { tokenEpoch, lsn, isStale: isStale === 1 },
     isStale: isStale === 1,
     ttlMs,
     ageMs: ageMs < 0 ? undefined : ageMs,

@@ -142,13 +142,13 @@ export const setEach: Execute = (keyspace, { keys, values }) => {
  */
 export const version: Execute = (keyspace, { keys }) => [
   ...keys.map((key) => keyspace.peek(key)?.writtenAt ?? 0),
-  keyspace.born,
+  keyspace.tokenEpoch,
 ];
 
 /** As {@link version}, but it also notices a missing key that is created and deleted again. */
 export const watch: Execute = (keyspace, { keys }) => [
   ...keys.map((key) => watchedVersion(keyspace, key)),
-  keyspace.born,
+  keyspace.tokenEpoch,
 ];
 
 function watchedVersion(keyspace: Keyspace, key: Key): number {
@@ -167,7 +167,7 @@ export const rollback: Execute = (keyspace, { numbers }) =>
  * skipped.
  */
 export const guard: Execute = (keyspace, { keys, numbers: versions }) => {
-  const carried = keyspace.carriedLsns(versions[keys.length] ?? keyspace.born);
+  const carried = keyspace.carriedLsns(versions[keys.length] ?? keyspace.tokenEpoch);
   const isSame = (key: Key, i: number): boolean =>
     versions[i]! + carried ===
     (versions[i]! < 0 ? watchedVersion(keyspace, key) : (keyspace.peek(key)?.writtenAt ?? 0));

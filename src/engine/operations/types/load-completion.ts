@@ -94,7 +94,7 @@ export function completeLoad(
   }
   const entry = keyspace.peekAny(key);
   // `expire` voids a load too, but keeps the old value.
-  return load.isVoid && entry?.isStale !== true ? [0, keyspace.born, entry?.writtenAt ?? 0] : notStored;
+  return load.isVoid && entry?.isStale !== true ? [0, keyspace.tokenEpoch, entry?.writtenAt ?? 0] : notStored;
 }
 
 /** Whether the load may have read an entry that was being removed together with its own. Without `tags`, these are unknown. */

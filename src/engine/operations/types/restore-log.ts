@@ -14,16 +14,17 @@ export const restoreLogKey: Key = keyOf(reservedKey("restored"));
 /** Counted from the last restore. Without the log, a later restore reports conflicts that it could have resolved. */
 const keptMs = 30 * 24 * 3_600_000;
 
-/** `version` is that of the log being replaced, or 0 if there is none. For `born`, see `Keyspace.born`. */
-export function logRestoreOf(log: Uint8Array, version: number, born: number): Operation {
-  return operation(Code.logRestore, [], { version, born, log });
+/** `version` is that of the log being replaced, or 0 if there is none. For `tokenEpoch`, see `Keyspace.tokenEpoch`. */
+export function logRestoreOf(log: Uint8Array, version: number, tokenEpoch: number): Operation {
+  return operation(Code.logRestore, [], { version, tokenEpoch, log });
 }
 
 /** Returns the version of this write, or 0 if the log has changed. Like a failed guard, 0 ends the atomic batch. */
 export const logRestore: Execute = (keyspace, { numbers, values }) => {
   const version = numbers[At.logRestore.version]!;
-  const born = numbers[At.logRestore.born]!;
-  if (born !== keyspace.born || version !== (keyspace.peek(restoreLogKey)?.version ?? 0)) return 0;
+  const tokenEpoch = numbers[At.logRestore.tokenEpoch]!;
+  if (tokenEpoch !== keyspace.tokenEpoch || version !== (keyspace.peek(restoreLogKey)?.version ?? 0))
+    return 0;
   const log = values[At.logRestore.log]!.buffer;
   keyspace.setFlagged(restoreLogKey, flagged(Type.string, log, true), keyspace.nowMs + keptMs);
   return keyspace.version;
