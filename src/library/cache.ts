@@ -6,7 +6,6 @@ import { keptAlive } from "../base/runtime.ts";
 import type { Duration } from "../config/durations.ts";
 import { requireFunction } from "../config/options.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
-import type { Result } from "../engine/results/result.ts";
 import type { CacheNode } from "../node/node.ts";
 import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
 import type { StatusReport } from "../reports/report.ts";
@@ -515,7 +514,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
     const bytes = this.#scope.key(key);
     const expire = operation(Code.expire, [bytes], { expiry });
     const both = atomicBatchOf([expire, ofKey(Code.exists, bytes)]);
-    return await this.#scope.execute(both, (results) => (results as readonly Result[])[1] === 1, call);
+    return await this.#scope.execute(both, ([, exists]) => exists === 1, call);
   }
 
   /**

@@ -1,11 +1,12 @@
 /** `increment`: atomic counters, which are updated on the key's owner. */
 import { RingcacheError } from "../base/errors.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
+import type { OperationOf, ResultOf } from "../engine/keyspace/operation.ts";
 import { atomicBatchOf, Code, type Operation, operation, setOf } from "../engine/keyspace/operation.ts";
 import { hasMetadata, type Put, putOf, storedOf } from "../engine/operations/types/entries.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
 import { deltaOf, SetFlag } from "../engine/operations/types/strings.ts";
-import { isFailure, isWrongType, type Result, wrongTypeError } from "../engine/results/result.ts";
+import { isFailure, isWrongType, wrongTypeError } from "../engine/results/result.ts";
 import { opaqueFlags } from "../storage/extension.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
 import { find } from "./entries.ts";
@@ -32,10 +33,9 @@ export async function increment(
   const overrides = options?.ttl === undefined ? { jitter: 0 } : exactly(0);
   const put = scope.put(withDefaults<SetOptions>(overrides, options), "increment");
   const request = atomicBatchOf(incrementOperationsOf(scope.key(key), by, put));
-  const sum = (results: Result): number => sumOf(key, (results as readonly Result[])[1]!);
   for (let round = 1; round <= updateAttemptsMax; round++) {
     try {
-      return await scope.execute(request, sum, options);
+      return await scope.execute(request, ([, sum]) => sumOf(key, sum), options);
     } catch (error) {
       if (!(error instanceof RingcacheError && error.code === "WRONG_TYPE")) throw error;
     }
@@ -45,7 +45,11 @@ export async function increment(
 }
 
 /** Builds the operations that create a counter with `put` if it is missing, and add to it. The second returns the sum. */
-function incrementOperationsOf(key: Buffer, by: number, put: Put): Operation[] {
+function incrementOperationsOf(
+  key: Buffer,
+  by: number,
+  put: Put,
+): readonly [Operation, OperationOf<"add">, ...Operation[]] {
   const { expiry = 0 } = put;
   const create = hasMetadata(put)
     ? putOf(key, zero, { ...put, if: "absent", isWithinSchema: true })
@@ -56,7 +60,7 @@ function incrementOperationsOf(key: Buffer, by: number, put: Put): Operation[] {
     : [create, add, operation(Code.expire, [key], { expiry, flags: ExpireFlag.ifNone })];
 }
 
-export function sumOf(key: string, sum: Result): number {
+export function sumOf(key: string, sum: ResultOf<"add"> | null): number {
   if (isFailure(sum)) throw isWrongType(sum) ? wrongTypeError() : notAnIntegerError(key);
   if (typeof sum === "number" && !Number.isInteger(sum)) throw notAnIntegerError(key);
   if (typeof sum === "bigint" && BigInt(Number(sum)) !== sum) throw inexactSumError(key, sum);

@@ -12,9 +12,9 @@ import {
   type Put,
   storedOf,
 } from "../engine/operations/types/entries.ts";
-import { isFailure, type Result, wrongTypeError } from "../engine/results/result.ts";
+import { isFailure, succeeded, wrongTypeError } from "../engine/results/result.ts";
+import type { PutTuple } from "../engine/results/tuples.ts";
 import { Flag } from "../storage/extension.ts";
-import type { Span } from "../storage/span.ts";
 import { jsonSerializer, structuredSerializer } from "./encoding/serializers.ts";
 import { versionOf, versionText } from "./encoding/versions.ts";
 import { type CallOptions, checkCall } from "./options/calls.ts";
@@ -88,7 +88,7 @@ export function conditionOf(condition: Condition): NonNullable<Put["if"]> {
   );
 }
 
-export function conditionalResultOf(result: Result): Stored {
+export function conditionalResultOf(result: PutTuple): Stored {
   const { stored, ...version } = storedOf(result);
   return version.lsn === 0 ? { stored } : { stored, version: versionText(version) };
 }
@@ -110,11 +110,11 @@ export async function compareAndSet<V>(
       `the expected and new values must total at most ${valueSizeBytesMax} bytes, not ${sizeBytes}`,
     );
   }
-  const put: Put = {
+  const put = {
     ...scope.put(options, "compareAndSet"),
     if: { value: before },
   };
-  const stored = (result: Result): boolean => storedOf(result).stored;
+  const stored = (result: PutTuple): boolean => storedOf(result).stored;
   if (await scope.store(scope.key(key), encoded, put, stored, options)) return true;
   const other = before && otherFormOf(scope, expected as V, before);
   if (other === undefined || other.equals(before!)) return false;
@@ -139,11 +139,13 @@ export async function pull<V>(scope: Scope<V>, name: string, call?: CallOptions)
   const ifAbsent = operation(Code.guard, [key], { versions: [0] });
   const metadata = operation(Code.find, [key], { flags: FindFlag.withoutValue });
   const request = atomicBatchOf([metadata, ofKey(Code.getDelete, key), ifAbsent, ofKey(Code.delete, key)]);
-  const decoded = (results: Result): V | undefined => {
-    const [found, value] = results as readonly [Result, Result];
-    if (isFailure(value)) throw wrongTypeError();
-    const isMissing = value === null || scope.foundOf(found) === undefined;
-    return scope.counts.read(isMissing ? undefined : scope.codec.decode(value as Span, name));
-  };
-  return await scope.execute(request, decoded, call);
+  return await scope.execute(
+    request,
+    ([found, value]) => {
+      if (isFailure(value)) throw wrongTypeError();
+      const isMissing = value === null || scope.foundOf(succeeded(found)) === undefined;
+      return scope.counts.read(isMissing ? undefined : scope.codec.decode(value, name));
+    },
+    call,
+  );
 }

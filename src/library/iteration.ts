@@ -5,18 +5,19 @@
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
 import { described, requireOptions } from "../config/options.ts";
+import type { OperationOf, ResultOf } from "../engine/keyspace/operation.ts";
 import {
   atomicBatchOf,
   Code,
   getOf,
   hidesLocks,
-  type Operation,
   onlyUnversioned,
   operation,
 } from "../engine/keyspace/operation.ts";
 import { scanOf } from "../engine/operations/databases.ts";
 import { FindFlag } from "../engine/operations/types/entries.ts";
-import type { Result } from "../engine/results/result.ts";
+import { succeeded } from "../engine/results/result.ts";
+import { scanTuple } from "../engine/results/tuples.ts";
 import { cursorEnd } from "../storage/key-index.ts";
 import { Span } from "../storage/span.ts";
 import { keySpan } from "./encoding/keys.ts";
@@ -113,8 +114,8 @@ async function scanPage(
   const { partition } = from;
   const { hasLevel10 } = scope.host;
   const scan = { ...scanOf(0, from.cursor, pageEntries, pattern), flags: hidesLocks };
-  const pageOf = (result: Result): Page => {
-    const [[cursor, found]] = result as unknown as [[number, Span[]]];
+  const pageOf = ([page]: readonly [ResultOf<"scan">]): Page => {
+    const { cursor, keys: found } = scanTuple.decode(succeeded(page));
     // A key stored through the Redis or HTTP API may be empty or not UTF-8.
     const names = found.filter((key) => key.length > 0 && isUtf8(key.buffer)).map(({ text }) => text);
     return { partition, cursor, keys: names.filter((name) => scope.sessionPrefixOf(name) === undefined) };
@@ -137,22 +138,25 @@ async function readValues<V>(
   const { codec } = scope;
   // Only the metadata tells an entry's version, unless that is 0.
   const reads = codec.version.isZero ? 1 : 2;
-  const readsOf = (name: string): Operation[] => {
+  const readsOf = (name: string): OperationOf<"get" | "find">[] => {
     const key = keySpan(name);
     if (reads === 1) return [getOf(key, onlyUnversioned)];
     return [getOf(key), operation(Code.find, [key], { flags: FindFlag.withoutValue })];
   };
-  const decoded = (results: readonly Result[]): (V | undefined)[] =>
+  const decoded = (results: readonly ResultOf<"get" | "find">[]): (V | undefined)[] =>
     keys.slice(0, Math.floor(results.length / reads)).map((key, i) => {
       const value = results[reads * i];
+      const metadata = results[reads * i + 1];
       const isPresent =
-        value instanceof Span && (reads === 1 || scope.foundOf(results[2 * i + 1]!) !== undefined);
+        value instanceof Span &&
+        (reads === 1 ||
+          (!(metadata instanceof Span) && scope.foundOf(succeeded(metadata ?? null)) !== undefined));
       return isPresent ? codec.decode(value, key) : undefined;
     });
   const limit = sizeBytes === undefined ? [] : [operation(Code.limit, [], { sizeBytes })];
   return await scope.execute(
     atomicBatchOf([...limit, ...keys.flatMap(readsOf)], partition),
-    (results) => decoded((results as readonly Result[]).slice(limit.length)),
+    (results) => decoded(results.slice(limit.length)),
     call,
   );
 }

@@ -2,7 +2,7 @@
 import { fromNow } from "../engine/keyspace/expiry.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
-import type { Result } from "../engine/results/result.ts";
+import { succeeded } from "../engine/results/result.ts";
 import type { LimitCounts } from "../telemetry/metrics/namespaces.ts";
 import { sumOf } from "./counters.ts";
 import { type Count, countCall, counterNamespaceOf, readCount } from "./rate-limiting.ts";
@@ -68,9 +68,8 @@ export class LimitCounters {
       operation(Code.compareAndSet, [key], { expiry: expired, value: minusOne, expected: minusOne }),
       ofKey(Code.expiry, key),
     ]);
-    return await this.#scope.execute(request, (results) => {
-      const [sum, , ttlMs] = results as readonly [Result, Result, number];
-      return { calls: Math.max(sumOf(subject, sum), 0), ttlMs: Math.max(ttlMs, 0) };
+    return await this.#scope.execute(request, ([sum, , ttlMs]) => {
+      return { calls: Math.max(sumOf(subject, sum), 0), ttlMs: Math.max(succeeded(ttlMs), 0) };
     });
   }
 

@@ -6,6 +6,7 @@ import { sleep } from "../base/runtime.ts";
 import { type Duration, requireDuration } from "../config/durations.ts";
 import { requireOptions } from "../config/options.ts";
 import { fromNow } from "../engine/keyspace/expiry.ts";
+import type { ResultOf } from "../engine/keyspace/operation.ts";
 import { atomicBatchOf, Code, operation } from "../engine/keyspace/operation.ts";
 import {
   FindFlag,
@@ -19,7 +20,7 @@ import {
   wasRemoved,
 } from "../engine/operations/types/entries.ts";
 import { waitUntilRemoved } from "../engine/operations/types/loads.ts";
-import type { Result } from "../engine/results/result.ts";
+import { succeeded } from "../engine/results/result.ts";
 import { Flag } from "../storage/extension.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { versionText } from "./encoding/versions.ts";
@@ -126,10 +127,9 @@ async function releaseEventually({ scope, key, holder, ttlMs }: Claim): Promise<
 }
 
 /** Throws KEY_INVALID if a value has the key, because the lock would seem to be held forever. */
-function takenOf(results: Result): PutResult {
-  const [put, found] = results as readonly [Result, Result];
-  if (found !== null && !isLock(foundOf(found))) throw lockConflict();
-  return storedOf(put);
+function takenOf([put, found]: readonly [ResultOf<"put">, ResultOf<"find">]): PutResult {
+  if (found !== null && !isLock(foundOf(succeeded(found)))) throw lockConflict();
+  return storedOf(succeeded(put));
 }
 
 async function waitForRelease(

@@ -2,10 +2,11 @@
 import { RingcacheError } from "../base/errors.ts";
 import { type Duration, requireDuration } from "../config/durations.ts";
 import { described, requireOptions } from "../config/options.ts";
+import type { ResultOf } from "../engine/keyspace/operation.ts";
 import { atomicBatchOf, Code, ofKey } from "../engine/keyspace/operation.ts";
 import { type Charge, countOf, windowCountOf } from "../engine/operations/types/rate-limits.ts";
-import { isFailure, type Result } from "../engine/results/result.ts";
-import type { Span } from "../storage/span.ts";
+import { isFailure, succeeded } from "../engine/results/result.ts";
+import type { CountTuple } from "../engine/results/tuples.ts";
 import { sumOf } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./options/calls.ts";
@@ -147,7 +148,7 @@ export function countCall(
   const charge = rule.cost === undefined ? undefined : { cost: rule.cost, limit: rule.limit };
   if (local !== undefined)
     return local.add(expiry, (request) => scope.execute(request, windowCountOf, call), charge);
-  const counted = (result: Result): CountedCall =>
+  const counted = (result: CountTuple): CountedCall =>
     countedCallOf(windowCountOf(result), windowMs, runtime.wallMs());
   return scope.execute(countOf(scope.key(key), expiry, undefined, undefined, charge), counted, call);
 }
@@ -159,11 +160,10 @@ export function readCount(
   call?: CallOptions,
 ): Promise<Count | undefined> {
   const key = scope.key(name);
-  const decode = (results: Result): Count | undefined => {
-    const [value, ttlMs] = results as readonly [Result, number];
+  const decode = ([value, ttlMs]: readonly [ResultOf<"get">, ResultOf<"expiry">]): Count | undefined => {
     if (value === null) return undefined;
-    const sum = isFailure(value) ? value : Number((value as Span).buffer.toString());
-    return { calls: sumOf(name, sum), ttlMs: Math.max(ttlMs, 0) };
+    const sum = isFailure(value) ? value : Number(value.buffer.toString());
+    return { calls: sumOf(name, sum), ttlMs: Math.max(succeeded(ttlMs), 0) };
   };
   return scope.execute(atomicBatchOf([ofKey(Code.get, key), ofKey(Code.expiry, key)]), decode, call);
 }

@@ -3,7 +3,6 @@ import { fromNow } from "../engine/keyspace/expiry.ts";
 import { atomicBatchOf, Code, operation } from "../engine/keyspace/operation.ts";
 import { guardOf } from "../engine/operations/types/entries.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
-import type { Result } from "../engine/results/result.ts";
 import type { EntryRecord } from "./encoding/entry-record.ts";
 import { versionOf } from "./encoding/versions.ts";
 import { type Read, readRecord } from "./requests/reading.ts";
@@ -71,6 +70,6 @@ export class SessionBackend {
       // The condition keeps a step of this machine's clock from shortening the session.
       operation(Code.expire, [stored], { expiry: fromNow(ttlMs), flags: ExpireFlag.ifLater }),
     ]);
-    return scope.execute(request, (results) => (results as readonly Result[])[0] === 1);
+    return scope.execute(request, ([isUnchanged]) => isUnchanged === 1);
   }
 }

@@ -6,6 +6,7 @@
 import type { RingcacheError } from "../base/errors.ts";
 import type { ScriptRunner } from "../engine/keyspace/keyspace.ts";
 import type { Request } from "../engine/keyspace/operation.ts";
+import type { Result } from "../engine/results/result.ts";
 import type { NamespaceReport } from "../reports/namespace-report.ts";
 import type {
   ClusterReport,
@@ -57,7 +58,7 @@ export interface CacheService {
    * @param deadlineMs Relative to now. Default: the node's request deadline.
    * @param via The API that the request is counted under. Default: the library.
    */
-  execute(request: Request, done: Done, deadlineMs?: number, via?: Via): void;
+  execute<R extends Result>(request: Request<R>, done: Done<R>, deadlineMs?: number, via?: Via): void;
   /**
    * Creates a batch, owned by the caller, for executing many requests per tick. Undefined if batching isn't
    * available (yet). For `via`, see {@link execute}.

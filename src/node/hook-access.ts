@@ -103,7 +103,7 @@ export class HookAccess {
   }
 
   /** The result is valid until the next request. Throws CLOSED and the errors of `OwnedPartition.submit`. */
-  execute(partition: number, request: Request): Result {
+  execute<R extends Result>(partition: number, request: Request<R>): R {
     let outcome: Result = null;
     let failure: RingcacheError | undefined;
     const listener = {
@@ -116,7 +116,7 @@ export class HookAccess {
     };
     this.#present(partition).submit(request, listener, 0, this.runtime.wallMs(), { isHook: true });
     if (failure !== undefined) throw failure;
-    return outcome;
+    return outcome as R;
   }
 
   /** For reading only, and valid until the next `await`. Throws CLOSED, and HOOK_RESTRICTED for another partition. */

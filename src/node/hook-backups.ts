@@ -13,6 +13,7 @@ import { type RestoreUnit, type SavedPartition, unitVisitor } from "./backup/res
 import { type BackupEntry, isExpired, SplitCollection } from "./backup/split-collection.ts";
 import type { HookAccess } from "./hook-access.ts";
 import { markerKey } from "./partition-host/load-marker.ts";
+import type { Done } from "./protocol/answers.ts";
 
 /** Yields the bytes of a backup of one partition. Throws like {@link HookAccess.dataOf}. */
 export async function* backupOf(access: HookAccess, partition: number): AsyncGenerator<Buffer, void> {
@@ -141,7 +142,7 @@ async function storeCollection(
       void access
         .pause(partition)
         .then(() => done(undefined, access.execute(partition, request), ""))
-        .catch((error) => done(error, null, "")),
+        .catch((error) => (done as Done)(error, null, "")),
   };
   const id = access.runtime.randomBytes(8).toString("hex");
   let stored = 0;

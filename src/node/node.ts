@@ -6,6 +6,7 @@ import { defaultSlowLogThresholdMs, type NodeConfig } from "../config/config.ts"
 import type { AtomicBatch, Request } from "../engine/keyspace/operation.ts";
 import { kindOf } from "../engine/operations/execute.ts";
 import { isWindowUpdate } from "../engine/operations/windows.ts";
+import type { Result } from "../engine/results/result.ts";
 import { ClusterView } from "../reports/cluster-view.ts";
 import type { NamespaceReport } from "../reports/namespace-report.ts";
 import { servePolls } from "../reports/poll.ts";
@@ -169,6 +170,7 @@ export class CacheNode implements CacheService {
     return this.#readiness.first;
   }
 
+  execute<R extends Result>(request: Request<R>, done: Done<R>, deadlineMs?: number, via?: Via): void;
   execute(
     request: Request,
     done: Done,

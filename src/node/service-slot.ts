@@ -1,5 +1,6 @@
 import { RingcacheError } from "../base/errors.ts";
 import type { Request } from "../engine/keyspace/operation.ts";
+import type { Result } from "../engine/results/result.ts";
 import type { NamespaceReport } from "../reports/namespace-report.ts";
 import type {
   ClusterReport,
@@ -83,6 +84,7 @@ export class ServiceSlot implements CacheService {
     return this.#service?.requestDeadlineMs ?? 0;
   }
 
+  execute<R extends Result>(request: Request<R>, done: Done<R>, deadlineMs?: number): void;
   execute(request: Request, done: Done, deadlineMs?: number): void {
     if (this.#service === undefined) done(this.#notReady(), null, this.nodeId);
     else this.#service.execute(request, done, deadlineMs, this.#via);

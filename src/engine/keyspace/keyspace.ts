@@ -181,6 +181,12 @@ export class Keyspace {
     this.#isFollowed = isFollowed;
   }
 
+  /** Makes the current request wait. Its operation returns this in place of a result, which no caller receives. */
+  defer(what: Load | TurnRequest | string, waitMs: number): never {
+    this.awaited = { what, waitMs };
+    return null as never;
+  }
+
   /** Ends the request, dropping references to the buffers that it read or wrote. */
   end(): void {
     this.by = undefined;

@@ -8,6 +8,8 @@ import { Key, keyOf, Span, spanOf } from "../../storage/span.ts";
 import type { Kind } from "../../telemetry/metrics/operations.ts";
 import { type OperationFields, operationFields } from "../arguments/fields.ts";
 import { type Arguments, type Bytes, type Layout, layoutOf } from "../arguments/layout.ts";
+import type { OperationResults } from "../results/declared.ts";
+import type { Failure, Result } from "../results/result.ts";
 
 /** Operation codes. They are sent over the wire, so they must never change. 22 and 23 are retired. */
 export const Code = {
@@ -163,8 +165,21 @@ export const Code = {
 } as const;
 export type Code = (typeof Code)[keyof typeof Code];
 
-type Name = keyof typeof Code;
+export type Name = keyof typeof Code;
 export type CodeOf<N extends Name> = (typeof Code)[N];
+type NameOf<C extends Code> = { [N in Name]: CodeOf<N> extends C ? N : never }[Name];
+
+/** The result of the named operation. Any operation may fail. */
+export type ResultOf<N extends Name> = OperationResults[N] | Failure;
+export type OperationOf<N extends Name> = Operation<ResultOf<N>>;
+
+/** The results of these operations if none has failed. */
+export type SuccessesOf<Parts extends readonly Operation[]> = {
+  readonly [I in keyof Parts]: Parts[I] extends Operation<infer R> ? Exclude<R, Failure> : never;
+};
+
+/** Exists only in types: a request carries the type of its result to the code that decodes it. */
+declare const result: unique symbol;
 
 /** The named arguments of an operation. With a union of codes, they must suit each one. */
 export type ArgumentsOf<C extends Code> = {
@@ -193,7 +208,8 @@ export const atomicBatchCode = 0;
 /** The `partition` of a request for all partitions. No cluster has one with this number. */
 export const everyPartition = 0xffff;
 
-export interface Operation {
+export interface Operation<R extends Result = Result> {
+  readonly [result]?: R;
   readonly code: Code;
   /** All keys belong to one partition. Each has 1 to `keySizeBytesMax` bytes, plus its database's prefix. */
   readonly keys: readonly Key[];
@@ -208,7 +224,8 @@ export interface Operation {
  * Operations that execute in order within one tick, with nothing in between. They form one write and are
  * applied at most once.
  */
-export interface AtomicBatch {
+export interface AtomicBatch<R extends Result = Result> {
+  readonly [result]?: R;
   /** The kind that the receiving node counts it as in metrics, if not as a batch. Not sent to peers. */
   readonly kind?: Kind;
   readonly code: typeof atomicBatchCode;
@@ -219,7 +236,12 @@ export interface AtomicBatch {
 }
 
 /** The unit of work that a partition executes. */
-export type Request = Operation | AtomicBatch;
+export type Request<R extends Result = Result> = Operation<R> | AtomicBatch<R>;
+
+/** The results of these operations. A batch that ends early has fewer. */
+export type ResultsOf<Parts extends readonly Operation[]> = {
+  readonly [I in keyof Parts]: Parts[I] extends Operation<infer R> ? R : never;
+};
 
 const noSpans: readonly Span[] = [];
 const noNumbers: readonly number[] = [];
@@ -228,12 +250,15 @@ type Given = Readonly<Record<string, unknown>>;
 const noArguments: Given = {};
 
 /** Builds an operation from the fields that `engine/arguments/fields.ts` declares for it. */
-export function operation(code: PlainCode, keys: readonly (Uint8Array | Key)[]): Operation;
+export function operation<C extends PlainCode>(
+  code: C,
+  keys: readonly (Uint8Array | Key)[],
+): OperationOf<NameOf<C>>;
 export function operation<C extends Code>(
   code: C,
   keys: readonly (Uint8Array | Key)[],
   given: ArgumentsOf<C>,
-): Operation;
+): OperationOf<NameOf<C>>;
 export function operation(code: Code, keys: readonly (Uint8Array | Key)[], given = noArguments): Operation {
   const { numbers, values } = layouts[code]!;
   return {
@@ -284,7 +309,7 @@ function asSpan(bytes: Bytes): Span {
 }
 
 /** An operation whose only argument is a key. */
-export function ofKey(code: PlainCode, key: Uint8Array): Operation {
+export function ofKey<C extends PlainCode>(code: C, key: Uint8Array): OperationOf<NameOf<C>> {
   return { code, keys: [keyOf(key)], values: noSpans, numbers: noNumbers, flags: 0 };
 }
 
@@ -297,17 +322,20 @@ export const beforeLoad = 8;
 /** The flag of `scan` that leaves out locks. 0.9.0 ignores it. */
 export const hidesLocks = 1;
 
-export function getOf(key: Key, flags = 0): Operation {
+export function getOf(key: Key, flags = 0): OperationOf<"get"> {
   return { code: Code.get, keys: [key], values: noSpans, numbers: noNumbers, flags };
 }
 
 /** Like {@link operation}, without looking up fields by name. `expiry`: see `expiry.ts`; 0: never. */
-export function setOf(key: Uint8Array, value: Uint8Array, expiry = 0, flags = 0): Operation {
+export function setOf(key: Uint8Array, value: Uint8Array, expiry = 0, flags = 0): OperationOf<"set"> {
   return { code: Code.set, keys: [keyOf(key)], values: [spanOf(value)], numbers: [expiry], flags };
 }
 
 /** `partition` is the target if the operations have no keys. */
-export function atomicBatchOf(parts: readonly Operation[], partition?: number): AtomicBatch {
+export function atomicBatchOf<const Parts extends readonly Operation[]>(
+  parts: Parts,
+  partition?: number,
+): AtomicBatch<ResultsOf<Parts>> {
   const keys = parts.find((part) => part.keys.length > 0)?.keys ?? [];
   return partition === undefined
     ? { code: atomicBatchCode, parts, keys }

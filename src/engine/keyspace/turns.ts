@@ -1,8 +1,5 @@
-/**
- * Turns at a contended key, first come, first served. While a key has a turn, other updates wait or overtake it. Turns only
- * make updates fair: each write still checks the entry's version, so they exist only in the owner's memory.
- */
-import type { Result } from "../results/result.ts";
+import { invariant } from "../../base/invariant.ts";
+import type { LoadTuple } from "../results/tuples.ts";
 import { type Waiter, waitersMax } from "./single-flight.ts";
 
 export interface TurnRequest {
@@ -11,7 +8,7 @@ export interface TurnRequest {
   readonly ticket: number;
   readonly lifeMs: number;
   /** The result for the caller. It is called between requests, and reads the entry if the turn was granted. */
-  resultOf(isGranted: boolean): Result;
+  resultOf(isGranted: boolean): LoadTuple;
 }
 
 export interface TurnWaiter extends Waiter {
@@ -28,6 +25,9 @@ interface Turn {
 
 /** A turn with at least this life can't be overtaken. Callers ask for one only after several turns have failed. */
 export const exclusiveLifeMs = 3_200;
+
+/** Tickets begin at 1. */
+export const noTicket = 0;
 
 const none: TurnWaiter[] = [];
 
@@ -50,9 +50,9 @@ export class Turns {
     return earlier > 0 && earlier <= this.#tickets ? earlier : ++this.#tickets;
   }
 
-  /** The ticket that has the key's turn, or 0. */
+  /** The ticket that has the key's turn, or {@link noTicket}. */
   holderOf(name: string): number {
-    return this.#byName.get(name)?.request.ticket ?? 0;
+    return this.#byName.get(name)?.request.ticket ?? noTicket;
   }
 
   /** The key must have a turn. */
@@ -77,7 +77,8 @@ export class Turns {
 
   /** Ends the key's turn, and grants the next one. */
   pass(name: string): void {
-    const turn = this.#byName.get(name)!;
+    const turn = this.#byName.get(name);
+    invariant(turn !== undefined, "a turn that no caller holds was passed on");
     const next = turn.queue.shift();
     if (next === undefined) {
       this.#byName.delete(name);

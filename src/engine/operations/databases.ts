@@ -3,6 +3,7 @@ import { Invalidation } from "../../storage/invalidations.ts";
 import { spanOf } from "../../storage/span.ts";
 import { At } from "../arguments/fields.ts";
 import { noBytes } from "../keyspace/limits.ts";
+import type { OperationOf } from "../keyspace/operation.ts";
 import { Code, type Operation, operation } from "../keyspace/operation.ts";
 
 export const clearAll: Operation = operation(Code.invalidate, [], {
@@ -19,7 +20,7 @@ export function reported({ flags, values }: Operation): Operation {
   return operation(Code.invalidate, [], { flags, name: values[At.invalidate.name]!, isReported: noBytes });
 }
 
-export function sizeOf(database: number): Operation {
+export function sizeOf(database: number): OperationOf<"size"> {
   return operation(Code.size, [], { database: database === 0 ? undefined : Buffer.of(database) });
 }
 
@@ -29,7 +30,7 @@ export function scanOf(
   count: number,
   pattern: Buffer = noBytes,
   type?: number,
-): Operation {
+): OperationOf<"scan"> {
   const anyType = database === 0 ? undefined : noBytes;
   return operation(Code.scan, [], {
     cursor,
@@ -47,7 +48,7 @@ export function scanOfStates(
   count: number,
   pattern: Buffer,
   states: number,
-): Operation {
+): OperationOf<"scan"> {
   return operation(Code.scan, [], {
     cursor,
     count,
@@ -59,7 +60,7 @@ export function scanOfStates(
 }
 
 /** Makes a scan leave out unrestorable entries. */
-export function withoutUnrestorable(scan: Operation): Operation {
+export function withoutUnrestorable(scan: OperationOf<"scan">): OperationOf<"scan"> {
   const length = At.scan.hidesUnrestorable + 1;
   return { ...scan, values: Array.from({ length }, (_, i) => scan.values[i] ?? spanOf(noBytes)) };
 }

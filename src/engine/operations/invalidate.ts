@@ -64,7 +64,7 @@ export function mayMatch(store: PartitionStore, isWatched: boolean, { values, fl
 }
 
 /** Flags: an {@link Invalidation}. */
-export const invalidate: Execute = (keyspace, request) => {
+export const invalidate: Execute<"invalidate"> = (keyspace, request) => {
   const { values, flags } = request;
   if (!clearKinds.includes(flags)) return invalidateTags(keyspace, request);
   const name = values[At.invalidate.name]!.buffer;
@@ -83,7 +83,7 @@ export const invalidate: Execute = (keyspace, request) => {
 };
 
 /** Flags: `Invalidation.deleteTag` or `expireTag`. */
-export const invalidateTags: Execute = (keyspace, { values, flags }) => {
+export const invalidateTags: Execute<"invalidateTags"> = (keyspace, { values, flags }) => {
   if (flags !== Invalidation.deleteTag && flags !== Invalidation.expireTag) return invalidName;
   if (!values.every(isTag)) return invalidName;
   if (keyspace.changes > 0) return followsWrite;

@@ -10,7 +10,7 @@ import { claimOf } from "./backed.ts";
 import { execute } from "./execute.ts";
 import { takeTurnOf } from "./turns.ts";
 import { putOf } from "./types/entries.ts";
-import { nearest } from "./types/field-expiry.ts";
+import { nearestExpiriesOf } from "./types/field-expiry.ts";
 import { abandonOf, loadOf } from "./types/loads.ts";
 import { countOf } from "./types/rate-limits.ts";
 
@@ -215,7 +215,7 @@ test("the results of collections keep their fields", () => {
     listTake: run(operation(Code.listTake, [b("missing"), b("l")], { count: 1 })),
     sortedPop: run(operation(Code.sortedPop, [b("missing"), b("z")], { count: 1 })),
     scanMembers: run(operation(Code.scanMembers, [b("s")], page)),
-    nearest: run(operation(Code.hashExpiry, [b("h")], { flags: nearest, fields: [] })),
+    nearest: run(nearestExpiriesOf(b("h"))),
   }).toMatchInlineSnapshot(`
     {
       "listTake": "[1,"\\u0001a"]",

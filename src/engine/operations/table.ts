@@ -1,6 +1,9 @@
-/** The definitions of all operations. Their arguments are declared in `engine/arguments/fields.ts`. */
+/** The definitions of all operations. `engine/arguments/fields.ts` declares their arguments, and `engine/results/declared.ts` their results. */
 import { Kind } from "../../telemetry/metrics/operations.ts";
+import type { Keyspace } from "../keyspace/keyspace.ts";
+import type { Name, Operation, ResultOf } from "../keyspace/operation.ts";
 import { Code, layouts } from "../keyspace/operation.ts";
+import type { Result } from "../results/result.ts";
 import * as backed from "./backed.ts";
 import { getBitFields, setBitFields } from "./bitmaps/bit-fields.ts";
 import { combineBits } from "./bitmaps/bit-logic.ts";
@@ -39,7 +42,9 @@ import { closeWindow, openWindow } from "./windows.ts";
  */
 type May = "read" | "free" | "add";
 
-export interface Row {
+type Implementation<R extends Result> = (keyspace: Keyspace, operation: Operation) => R;
+
+export interface Row<R extends Result = Result> {
   readonly name: string;
   readonly may: May;
   /** See `Layout.form`. */
@@ -47,25 +52,25 @@ export interface Row {
   /** The kind that it is counted as in metrics. */
   readonly kind: Kind;
   readonly cost: cost.Cost;
-  readonly execute: strings.Execute;
+  readonly execute: Implementation<R>;
 }
 
-type Definition = Omit<Row, "name" | "form">;
+type Definition<R extends Result> = Omit<Row<R>, "name" | "form">;
 
-function row(
+function row<R extends Result>(
   may: May,
-  execute: strings.Execute,
+  execute: Implementation<R>,
   of: cost.Cost = cost.small,
   kind: Kind = Kind.run,
-): Definition {
+): Definition<R> {
   return { may, kind, cost: of, execute };
 }
 
-function ofCollection(
+function ofCollection<R extends Result>(
   may: May,
-  execute: strings.Execute,
+  execute: Implementation<R>,
   of: cost.Cost = may === "read" ? cost.ofMembers : cost.ofMemberChange,
-): Definition {
+): Definition<R> {
   return row(may, execute, of);
 }
 
@@ -73,9 +78,9 @@ function ofCollection(
  * An operation that does nothing itself. It comes first in an atomic batch, and the partition or the batch
  * executor acts on it.
  */
-const marker = row("read", () => 1);
+const marker = row("read", () => 1 as const);
 
-const rows: Readonly<Record<keyof typeof Code, Definition>> = {
+const rows: { readonly [N in Name]: Definition<ResultOf<N>> } = {
   get: row("read", strings.get, cost.ofValue, Kind.get),
   set: row("add", strings.set, cost.ofSet, Kind.set),
   getDelete: row("free", strings.getDelete, cost.ofGetDelete),
@@ -111,7 +116,7 @@ const rows: Readonly<Record<keyof typeof Code, Definition>> = {
   find: row("read", entries.find, cost.ofFind, Kind.get),
   invalidate: row("free", invalidate),
   invalidateTags: row("free", invalidateTags),
-  inPartitions: row("read", () => 1),
+  inPartitions: row("read", () => 1 as const),
   openWindow: row("read", openWindow),
   closeWindow: row("read", closeWindow),
   load: row("read", loads.load, cost.ofFind, Kind.get),
@@ -195,7 +200,7 @@ const rows: Readonly<Record<keyof typeof Code, Definition>> = {
 /** Indexed by code. A missing code belongs to a later release, and is rejected during decoding. */
 export const operationTable: readonly (Row | undefined)[] = Object.entries(Code).reduce<(Row | undefined)[]>(
   (all, [name, code]) => {
-    all[code] = { name, form: layouts[code]!.form, ...rows[name as keyof typeof Code] };
+    all[code] = { name, form: layouts[code]!.form, ...rows[name as Name] };
     return all;
   },
   [undefined],

@@ -1,92 +1,121 @@
 /**
- * The operations of a contended `update`. {@link takeTurn} waits for the key's turn and reads the entry. The caller ends
- * its turn with {@link putInTurn}, or with {@link endTurn} if it has nothing to write.
+ * The operations of a contended `update`. Callers that keep losing the race for a key queue for its *turn*: see
+ * `engine/keyspace/turns.ts`. At the owner, a caller's ticket is in one of three states:
+ *
+ * - **waiting:** {@link takeTurn} has found another holder. The request waits at the owner. After `waitMs` it is answered
+ *   with `Status.again`, and the caller asks again with the same ticket, which keeps its place in the queue.
+ * - **holding:** `takeTurn` has been answered with `Status.granted` and the entry. Other callers' updates are refused,
+ *   unless they may {@link overtaking overtake}.
+ * - **ended:** the caller has sent {@link putInTurn} or {@link endTurn}, or `lifeMs` has passed, or the owner has changed.
+ *
+ * Turns only make updates fair. Every write also compares the entry's version, so a write with an ended ticket is safe.
  */
+import { invariant } from "../../base/invariant.ts";
 import { keyOf } from "../../storage/span.ts";
 import { At } from "../arguments/fields.ts";
 import { nameOf } from "../keyspace/key-name.ts";
-import { Code, type Operation, operation } from "../keyspace/operation.ts";
-import type { Result } from "../results/result.ts";
-import { put, resultOf, type Version } from "./types/entries.ts";
-import { Status } from "./types/load-completion.ts";
+import { Code, type OperationOf, operation } from "../keyspace/operation.ts";
+import { noTicket, type TurnRequest, type Turns } from "../keyspace/turns.ts";
+import { isFailure } from "../results/result.ts";
+import { putTuple } from "../results/tuples.ts";
+import { findResultOf, put, type Version } from "./types/entries.ts";
+import { loadResultOf, noToken, Status } from "./types/load-completion.ts";
 import type { Execute } from "./types/strings.ts";
 
-/** In place of a ticket, lets a write overtake another caller's turn unless that is exclusive. Needs feature level 10. */
+/** In place of a ticket, lets a write overtake another caller's turn unless that turn is exclusive. Needs feature level 10. */
 export const overtaking = -1;
 
 export interface TurnTerms {
-  /** That of an earlier request which has timed out, or 0. */
+  /** The ticket of the caller's previous request if that has timed out, and otherwise 0. */
   readonly ticket: number;
+  /** How long the caller may hold the turn. */
   readonly lifeMs: number;
+  /** How long the request may wait at the owner. */
   readonly waitMs: number;
 }
 
-/** `loadedOf` decodes the result, whose token has the ticket. Without `Status.granted`, the caller must ask again. */
-export function takeTurnOf(key: Uint8Array, { ticket, lifeMs, waitMs }: TurnTerms): Operation {
+/** `loadedOf` decodes the result, whose `token.id` is the ticket. Without `Status.granted`, the caller must ask again. */
+export function takeTurnOf(key: Uint8Array, { ticket, lifeMs, waitMs }: TurnTerms): OperationOf<"takeTurn"> {
   return operation(Code.takeTurn, [key], { ticket, lifeMs, waitMs });
 }
 
-export const takeTurn: Execute = (keyspace, { keys, numbers }) => {
-  const earlier = numbers[At.takeTurn.ticket]!;
-  const lifeMs = numbers[At.takeTurn.lifeMs]!;
-  const waitMs = numbers[At.takeTurn.waitMs]!;
+export const takeTurn: Execute<"takeTurn"> = (keyspace, { keys, numbers }) => {
   const { turns } = keyspace;
-  if (turns.isFull) return [Status.full, 0, 0, null];
+  if (turns.isFull) return loadResultOf(Status.full, noToken, null);
+  // The request may outlive the buffer that holds its key.
   const key = keyOf(Buffer.from(keys[0]!.buffer));
-  const ticket = turns.ticket(earlier);
-  const request = {
+  const ticket = turns.ticket(numbers[At.takeTurn.ticket]!);
+  const request: TurnRequest = {
     name: nameOf(key),
     ticket,
-    lifeMs,
-    resultOf(isGranted: boolean): Result {
+    lifeMs: numbers[At.takeTurn.lifeMs]!,
+    resultOf(isGranted) {
       const entry = isGranted ? keyspace.peekAny(key) : undefined;
-      return [isGranted ? Status.granted : Status.again, 0, ticket, entry ? resultOf(keyspace, entry) : null];
+      const found = entry === undefined ? null : findResultOf(keyspace, entry);
+      return loadResultOf(
+        isGranted ? Status.granted : Status.again,
+        { ownershipEpoch: 0, id: ticket },
+        found,
+      );
     },
   };
   if (turns.take(request)) return request.resultOf(true);
-  keyspace.awaited = { what: request, waitMs };
-  return null;
+  return keyspace.defer(request, numbers[At.takeTurn.waitMs]!);
 };
 
 /**
- * Executes a conditional write unless another caller has the key's turn, and then passes the turn on. The result of a
- * `put` gets a fourth number, which is 1 if other callers are waiting.
+ * How a write relates to its key's turn.
+ * - `free`: no caller holds the turn, or the write overtakes the holder. The write executes, and the turn stays as it is.
+ * - `own`: the writer holds the turn. The write executes, and ends the turn even if it stores nothing.
+ * - `foreign`: another caller holds the turn. The write is refused.
  */
-export function inTurn(write: Execute): Execute {
+type TurnState = "free" | "own" | "foreign";
+
+function turnStateOf(turns: Turns, name: string, ticket: number): TurnState {
+  const holder = turns.holderOf(name);
+  if (holder === noTicket || (ticket === overtaking && !turns.isExclusive(name))) return "free";
+  return holder === ticket ? "own" : "foreign";
+}
+
+const outOfTurn = putTuple.encode({ isStored: 0, tokenEpoch: 0, lsn: 0, isContended: 1 });
+
+/** Makes a conditional write respect its key's turn. Its result has `isContended` if another caller holds the turn afterwards. */
+export function inTurn(write: Execute<"put">): Execute<"putInTurn"> {
   return (keyspace, request) => {
     const { turns } = keyspace;
-    const name = turns.isEmpty ? "" : nameOf(request.keys[0]!);
-    const holder = turns.holderOf(name);
-    const ticket = request.numbers[At.putInTurn.turn];
-    if (holder === 0 || (ticket === overtaking && !turns.isExclusive(name))) return write(keyspace, request);
-    if (holder !== ticket) return [0, 0, 0, 1];
+    if (turns.isEmpty) return write(keyspace, request);
+    const name = nameOf(request.keys[0]!);
+    const ticket = request.numbers[At.putInTurn.turn]!;
+    const state = turnStateOf(turns, name, ticket);
+    if (state === "foreign") return outOfTurn;
     const result = write(keyspace, request);
+    if (state === "free") return result;
+    invariant(turns.holderOf(name) === ticket, "a write changed the holder of its key's turn");
     turns.pass(name);
-    return Array.isArray(result) && turns.holderOf(name) !== 0
-      ? Object.assign([...result], { 3: 1 })
-      : result;
+    if (isFailure(result) || turns.holderOf(name) === noTicket) return result;
+    return putTuple.encode({ ...putTuple.decode(result), isContended: 1 });
   };
 }
 
-export const putInTurn: Execute = inTurn(put);
+export const putInTurn: Execute<"putInTurn"> = inTurn(put);
 
-/** The result is 1 if the entry still has the version, or is still missing. */
-export function endTurnOf(key: Uint8Array, ticket: number, version: Version | undefined): Operation {
-  return operation(Code.endTurn, [key], {
-    ticket,
-    tokenEpoch: version?.tokenEpoch ?? 0,
-    lsn: version?.lsn ?? 0,
-  });
+/** `version` is the one that the caller has read in its turn, and undefined for a missing entry. */
+export function endTurnOf(
+  key: Uint8Array,
+  ticket: number,
+  version: Version | undefined,
+): OperationOf<"endTurn"> {
+  const { tokenEpoch = 0, lsn = 0 } = version ?? {};
+  return operation(Code.endTurn, [key], { ticket, tokenEpoch, lsn });
 }
 
-export const endTurn: Execute = (keyspace, { keys, numbers }) => {
-  const ticket = numbers[At.endTurn.ticket]!;
+/** Ends a turn without a write. Returns 1 if the entry still has the version, or is still missing. */
+export const endTurn: Execute<"endTurn"> = (keyspace, { keys, numbers }) => {
   const tokenEpoch = numbers[At.endTurn.tokenEpoch]!;
   const lsn = numbers[At.endTurn.lsn]!;
   const name = nameOf(keys[0]!);
-  if (keyspace.turns.holderOf(name) === ticket) keyspace.turns.pass(name);
+  if (keyspace.turns.holderOf(name) === numbers[At.endTurn.ticket]) keyspace.turns.pass(name);
   const entry = keyspace.peekAny(keys[0]!);
-  return Number(
-    entry === undefined ? lsn === 0 : entry.writtenAt === lsn && tokenEpoch === keyspace.tokenEpoch,
-  );
+  if (entry === undefined) return lsn === 0 ? 1 : 0;
+  return entry.writtenAt === lsn && tokenEpoch === keyspace.tokenEpoch ? 1 : 0;
 };

@@ -4,7 +4,7 @@ import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
 import { type RemovalWindows, windowGraceMs } from "../keyspace/removal-windows.ts";
 import type { Execute } from "./types/strings.ts";
 
-export const openWindow: Execute = ({ host }, request) => {
+export const openWindow: Execute<"openWindow"> = ({ host }, request) => {
   openWindowOf(request, host?.windows);
   return 1;
 };
@@ -17,7 +17,7 @@ export function openWindowOf(request: Request, windows: RemovalWindows | undefin
   windows?.open(numbers[id]!, numbers[deadlineMs]! + windowGraceMs, numbers.slice(selectors));
 }
 
-export const closeWindow: Execute = ({ host }, { numbers }) => {
+export const closeWindow: Execute<"closeWindow"> = ({ host }, { numbers }) => {
   host?.windows?.close(numbers[At.closeWindow.id]!);
   return 1;
 };

@@ -33,6 +33,17 @@ export function wrongTypeError(): RingcacheError {
   return new RingcacheError("WRONG_TYPE", "the key holds a hash, list, set or sorted set, not a plain value");
 }
 
+export function failureErrorOf(result: Failure): RingcacheError {
+  if (isWrongType(result)) return wrongTypeError();
+  return new RingcacheError("FIELD_INVALID", result.failure.replace(/^[A-Z]+ /, ""));
+}
+
+/** Returns the result, or throws its failure as WRONG_TYPE or FIELD_INVALID. */
+export function succeeded<R extends Result>(result: R | Failure): R {
+  if (isFailure(result)) throw failureErrorOf(result);
+  return result;
+}
+
 export function isFailure(result: Result): result is Failure {
   return result !== null && typeof result === "object" && "failure" in result;
 }
@@ -59,6 +70,7 @@ export function isOverScriptLimit(result: Result): result is Failure {
 }
 
 /** Copies a result so that it stays valid when the partition changes. */
+export function detached<R extends Result>(result: R): R;
 export function detached(result: Result): Result {
   if (!(result instanceof Span)) return Array.isArray(result) ? result.map(detached) : result;
   const { bytes, from, to, length, isOwn } = result;

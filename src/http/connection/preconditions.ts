@@ -1,7 +1,7 @@
 /** Entity tags, `If-Match` and `If-None-Match` (RFC 9110, sections 8.8.3 and 13). */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
-import type { Result } from "../../engine/results/result.ts";
+import { versionsOf } from "../../engine/operations/types/keys.ts";
 import type { CacheService } from "../../node/cache-service.ts";
 
 type Tags = "*" | readonly string[];
@@ -14,8 +14,11 @@ export interface Preconditions {
 const entityTag = /(?:W\/)?"[^"\s]*"/g;
 
 /** Builds the ETag from the result of `Code.version`. Undefined if there is no entry. Throws NOT_READY. */
-export function etagOf(service: CacheService, version: Result): string | undefined {
-  const [lsn, tokenEpoch = 0] = version as readonly number[];
+export function etagOf(service: CacheService, version: readonly number[]): string | undefined {
+  const {
+    lsns: [lsn],
+    tokenEpoch,
+  } = versionsOf(version);
   if (lsn === 0) return undefined;
   // Versions start over in a new cluster, while clients keep their tags.
   const cluster = service.sign("etag")[0]!.toString("hex", 0, 4);

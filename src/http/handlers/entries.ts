@@ -7,6 +7,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
 import { valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
+import type { OperationOf, ResultOf } from "../../engine/keyspace/operation.ts";
 import {
   atomicBatchOf,
   Code,
@@ -16,10 +17,11 @@ import {
   setOf,
 } from "../../engine/keyspace/operation.ts";
 import { hasMetadata, type Put, putOf } from "../../engine/operations/types/entries.ts";
-import { isFailure, type Result, wrongTypeError } from "../../engine/results/result.ts";
+import { isFailure, succeeded, wrongTypeError } from "../../engine/results/result.ts";
+import { describeTuple } from "../../engine/results/tuples.ts";
 import type { CacheService } from "../../node/cache-service.ts";
 import { Type } from "../../storage/extension.ts";
-import type { Span } from "../../storage/span.ts";
+import { Span } from "../../storage/span.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import type { Role } from "../../users/role.ts";
 import type { BodyReader } from "../connection/body.ts";
@@ -71,7 +73,7 @@ export function get(context: EntryContext, res: HttpResponse, key: Buffer): void
   readValue(context.service, res, ofKey(Code.get, key), (error, value, node) => {
     if (error !== undefined) sendError(res, error, true);
     else if (isFailure(value)) sendError(res, wrongTypeError());
-    else sendText(context, res, (value as Span | null)?.buffer, node);
+    else sendText(context, res, value?.buffer, node);
   });
 }
 
@@ -139,27 +141,31 @@ function getBytes(context: EntryContext, res: HttpResponse, key: Buffer, mayOmit
   const preconditions = preconditionsOf(res.req);
   const isHead = res.req.method === "HEAD";
   const omitsValue = mayOmitValue && (isHead || preconditions.ifNoneMatch !== undefined);
+  const value: OperationOf<"describe" | "get"> = omitsValue
+    ? operation(Code.describe, [key], { valueBytes: 0 })
+    : ofKey(Code.get, key);
   // A description doesn't count as a use of the entry.
-  const parts = omitsValue
-    ? [operation(Code.describe, [key], { valueBytes: 0 }), ofKey(Code.exists, key)]
-    : [ofKey(Code.get, key)];
-  const read = atomicBatchOf([ofKey(Code.version, key), ...parts, ofKey(Code.expiry, key)]);
+  const use = omitsValue ? [ofKey(Code.exists, key)] : [];
+  const read = atomicBatchOf([ofKey(Code.version, key), value, ...use, ofKey(Code.expiry, key)]);
   readValue(context.service, res, { ...read, kind: Kind.get }, (error, results, node) => {
     try {
       if (error !== undefined) throw error;
-      const [version, found, ...rest] = results as readonly [Result, Result, ...number[]];
+      const [version, found] = results;
+      const expiry = results.at(-1) as ResultOf<"expiry">;
       // A 404 takes precedence over preconditions.
       if (found === null) return sendText(context, res, undefined, node);
-      const [type, sizeBytes] = Array.isArray(found) ? found : [Type.string];
-      if (isFailure(found) || type !== Type.string) throw wrongTypeError();
-      const entry = { etag: etagOf(context.service, version), ttlMs: rest.at(-1)!, node };
+      if (isFailure(found)) throw wrongTypeError();
+      const { type, sizeBytes } =
+        found instanceof Span ? { type: Type.string, sizeBytes: found.length } : describeTuple.decode(found);
+      if (type !== Type.string) throw wrongTypeError();
+      const entry = { etag: etagOf(context.service, succeeded(version)), ttlMs: succeeded(expiry), node };
       const failed = failedHeader(preconditions, entry.etag);
       if (failed === "If-Match") throw preconditionFailed(failed);
       if (failed === "If-None-Match") sendNotModified(res, entry);
       else if (isHead) sendValueHeaders(res, sizeBytes, entry);
+      else if (found instanceof Span) sendValue(context, res, found.buffer, entry);
       // The connection holds back the requests that follow a conditional one, so none of them can have changed the entry.
-      else if (omitsValue) getBytes(context, res, key, false);
-      else sendValue(context, res, (found as Span).buffer, entry);
+      else getBytes(context, res, key, false);
     } catch (thrown) {
       failOperation(context, res, thrown);
     }
@@ -183,7 +189,7 @@ function put(
 }
 
 /** A plain set where that suffices, because it is cheaper than a put. */
-function writeOf({ key, value, options }: SetRequest, condition?: "present"): Operation {
+function writeOf({ key, value, options }: SetRequest, condition?: "present"): OperationOf<"set" | "put"> {
   if (condition === undefined && !hasMetadata(options)) return setOf(key, value, options.expiry ?? 0);
   return putOf(key, value, { ...options, if: condition });
 }

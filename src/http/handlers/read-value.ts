@@ -12,12 +12,22 @@ import type { Done } from "../../node/protocol/answers.ts";
 import { Span } from "../../storage/span.ts";
 import { connectionOf, type HttpResponse } from "../connection/http-connection.ts";
 
-/** The result of `request` is the value, or a list with the value in second place. */
-export function readValue(service: CacheService, res: HttpResponse, request: Request, done: Done): void {
+/** The result of `request` is the value, or the results of a batch with at most one value. */
+export function readValue<R extends Result>(
+  service: CacheService,
+  res: HttpResponse,
+  request: Request<R>,
+  done: Done<R>,
+): void {
   if (isAdmitted(service, res, request, done)) read(service, res, request, done);
 }
 
-function read(service: CacheService, res: HttpResponse, request: Request, done: Done): void {
+function read<R extends Result>(
+  service: CacheService,
+  res: HttpResponse,
+  request: Request<R>,
+  done: Done<R>,
+): void {
   service.execute(request, (error, result, node) => {
     const connection = connectionOf(res.req.socket);
     const value = valueIn(result);
@@ -29,7 +39,12 @@ function read(service: CacheService, res: HttpResponse, request: Request, done: 
 }
 
 /** If it returns false, the value is read once there is memory. */
-function isAdmitted(service: CacheService, res: HttpResponse, request: Request, done: Done): boolean {
+function isAdmitted<R extends Result>(
+  service: CacheService,
+  res: HttpResponse,
+  request: Request<R>,
+  done: Done<R>,
+): boolean {
   const connection = connectionOf(res.req.socket);
   if (connection.lastValueBytes <= unclaimedBytesMax || !connection.hasOnlyReadsAfter(res)) return true;
   connection.holdLaterRequests(res);
@@ -39,6 +54,6 @@ function isAdmitted(service: CacheService, res: HttpResponse, request: Request, 
 }
 
 function valueIn(result: Result): Span | undefined {
-  const value: unknown = Array.isArray(result) ? result[1] : result;
+  const value: unknown = Array.isArray(result) ? result.find((one) => one instanceof Span) : result;
   return value instanceof Span ? value : undefined;
 }

@@ -2,12 +2,15 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { keyText } from "../../engine/keyspace/key-name.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
+import type { OperationOf, SuccessesOf } from "../../engine/keyspace/operation.ts";
 import { atomicBatchOf, Code, type Operation, operation } from "../../engine/keyspace/operation.ts";
 import { PackedCursor, scoreAt } from "../../engine/keyspace/packed.ts";
 import { scanOf, scanOfStates } from "../../engine/operations/databases.ts";
-import { type Description, State } from "../../engine/operations/types/describe.ts";
+import { State } from "../../engine/operations/types/describe.ts";
 import { byRankOf } from "../../engine/operations/types/lists.ts";
-import { detached, isFailure, isOverLimit, isWrongType, type Result } from "../../engine/results/result.ts";
+import { detached, isFailure, isOverLimit, isWrongType } from "../../engine/results/result.ts";
+import type { DescribeTuple } from "../../engine/results/tuples.ts";
+import { describeTuple, memberPageTuple, scanTuple } from "../../engine/results/tuples.ts";
 import type { CacheService } from "../../node/cache-service.ts";
 import { clientKey, storedKey } from "../../storage/databases.ts";
 import { Type, typeNameOf } from "../../storage/extension.ts";
@@ -86,13 +89,14 @@ export async function readKeys(service: CacheService, search: Search): Promise<K
       states === undefined
         ? scanOf(database, from, scanEntries, pattern)
         : scanOfStates(database, from, scanEntries, pattern, states);
-    const [[next, found]] = await run<[[number, Span[]]]>(service, [scan], partition);
+    const [page] = await run(service, [scan], partition);
+    const { cursor: next, keys: found } = scanTuple.decode(page);
     cursor = partition * cursorEnd + next;
     const visible = found
       .filter(({ buffer }) => isVisible(buffer))
       .map(({ buffer }) => storedKey(database, buffer));
     if (visible.length === 0) continue;
-    const descriptions = await run<(Description | null)[]>(
+    const descriptions = await run(
       service,
       visible.map((key) => describeOf(key, 0, states)),
     );
@@ -108,7 +112,7 @@ export async function readKeys(service: CacheService, search: Search): Promise<K
 
 /** Looks up one key without a scan. The page is empty if the key doesn't exist. */
 export async function readKey(service: CacheService, key: Buffer, states: States): Promise<KeyPage> {
-  const [description] = await run<[Description | null]>(service, [describeOf(key, 0, states)]);
+  const [description] = await run(service, [describeOf(key, 0, states)]);
   return { keys: description === null ? [] : [summaryOf(service, key, description)], cursor: 0 };
 }
 
@@ -119,13 +123,13 @@ export async function readValue(
   cursor: number,
   states: States,
 ): Promise<ValuePage | undefined> {
-  const [description] = await run<[Description | null]>(service, [describeOf(key, stringBytesMax, states)]);
+  const [description] = await run(service, [describeOf(key, stringBytesMax, states)]);
   if (description === null) return undefined;
   const summary = summaryOf(service, key, description);
-  const [type, sizeBytes, , , start] = description;
+  const { type, sizeBytes, start } = describeTuple.decode(description);
   if (summary.state === "negative") return { ...summary, cursor: 0 };
   if (type === Type.string) return { ...summary, value: excerptOf(start.buffer, sizeBytes), cursor: 0 };
-  const [length] = await run<[number]>(service, [operation(Code.countMembers, [key], { flags: type })]);
+  const [length] = await run(service, [operation(Code.countMembers, [key], { flags: type })]);
   if (type === Type.hash || type === Type.set) {
     const scan = operation(Code.scanMembers, [key], {
       flags: type,
@@ -133,7 +137,8 @@ export async function readValue(
       count: pageMembers,
       pattern: noBytes,
     });
-    const [[next, packed]] = await run<[[number, Span]]>(service, [scan]);
+    const [page] = await run(service, [scan]);
+    const { cursor: next, members: packed } = memberPageTuple.decode(page);
     return { ...summary, length, members: membersOf(type, packed, 0), cursor: next };
   }
   const members = membersOf(type, await readRange(service, type, key, cursor), cursor);
@@ -145,7 +150,7 @@ export async function readValue(
 async function readRange(service: CacheService, type: number, key: Buffer, first: number): Promise<Span> {
   for (let count = pageMembers; ; count = Math.ceil(count / 8)) {
     try {
-      const [packed] = await run<[Span]>(service, [byRankOf(key, type, first, first + count - 1)]);
+      const [packed] = await run(service, [byRankOf(key, type, first, first + count - 1)]);
       return packed;
     } catch (error) {
       if (count === 1 || !(error instanceof RingcacheError) || error.code !== "OPERATION_TOO_LARGE")
@@ -168,15 +173,12 @@ function membersOf(type: number, packed: Span, firstIndex: number): Member[] {
   return members;
 }
 
-export function describeOf(key: Buffer, valueBytes: number, states: States): Operation {
+export function describeOf(key: Buffer, valueBytes: number, states: States): OperationOf<"describe"> {
   return operation(Code.describe, [key], { valueBytes, states });
 }
 
-function summaryOf(
-  service: CacheService,
-  key: Buffer,
-  [type, sizeBytes, ttlMs, tags, , state]: Description,
-): KeySummary {
+function summaryOf(service: CacheService, key: Buffer, description: DescribeTuple): KeySummary {
+  const { type, sizeBytes, ttlMs, tags, state } = describeTuple.decode(description);
   return {
     id: key.toString("hex"),
     key: keyText(clientKey(key)),
@@ -190,16 +192,16 @@ function summaryOf(
 }
 
 /** Executes the operations atomically and copies their results. Throws if one of them fails. */
-export function run<T extends readonly Result[]>(
+export function run<const Parts extends readonly Operation[]>(
   service: CacheService,
-  parts: readonly Operation[],
+  parts: Parts,
   partition?: number,
-): Promise<T> {
+): Promise<SuccessesOf<Parts>> {
   return new Promise((resolve, reject) => {
     service.execute(atomicBatchOf(parts, partition), (error, results) => {
       if (error !== undefined) return reject(error);
-      const failed = (results as T).find(isFailure);
-      if (failed === undefined) resolve(detached(results) as T);
+      const failed = results.find(isFailure);
+      if (failed === undefined) resolve(detached(results) as SuccessesOf<Parts>);
       else if (isWrongType(failed)) reject(new RingcacheError("WRONG_TYPE", "The key's type has changed."));
       else
         reject(

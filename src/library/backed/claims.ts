@@ -11,7 +11,8 @@ import {
   type UnsavedWrite,
 } from "../../engine/operations/backed.ts";
 import { copyOfFound, foundOf } from "../../engine/operations/types/entries.ts";
-import type { Result } from "../../engine/results/result.ts";
+import { succeeded } from "../../engine/results/result.ts";
+import type { FindTuple } from "../../engine/results/tuples.ts";
 import type { CallOptions } from "../options/calls.ts";
 import type { Scope } from "../requests/scope.ts";
 import { send } from "../requests/send.ts";
@@ -40,7 +41,7 @@ export function findUnsaved(
   key: Buffer,
   call: CallOptions | undefined,
 ): Promise<UnsavedWrite | undefined> {
-  const decode = (result: Result): UnsavedWrite | undefined => {
+  const decode = (result: FindTuple | null): UnsavedWrite | undefined => {
     const found = foundOf(result);
     return found?.isExempt === true ? copyOfFound(found) : undefined;
   };
@@ -102,7 +103,7 @@ export class Claims {
     const { host, namespace } = this.#scope;
     const { partition } = cursor;
     const request = claimOf(Buffer.from(namespace), cursor, this.#pageEntries, this.#terms);
-    const claim = send(host, request, (result) => claimedPageOf(result, partition)).then(
+    const claim = send(host, request, ([page]) => claimedPageOf(succeeded(page), partition)).then(
       ({ entries, next, hasSkipped }) => {
         this.#pending.delete(claim);
         this.#backlogs.set(partition, {

@@ -22,7 +22,7 @@ export async function changeOf<V>(
   key: string,
   write: UnsavedWrite,
 ): Promise<UnsavedChange<V>> {
-  const [writtenUs = 0, deletedUs = 0] = write.times ?? [];
+  const { writtenUs = 0, deletedUs = 0 } = write.times ?? {};
   const version =
     writtenUs === 0 ? versionText({ ...write.version, isStale: false }) : tokenAtTime(writtenUs);
   if (isNegative(write)) return { key, version };

@@ -8,6 +8,7 @@ import { PutNotice, type UnsavedPutResult, unsavedPutResultOf } from "../../engi
 import type { Put } from "../../engine/operations/types/entries.ts";
 import type { Encoded } from "../encoding/codec.ts";
 import type { CallOptions } from "../options/calls.ts";
+import type { ReportingPut } from "../requests/scope.ts";
 import type { BackedScope } from "./backed-scope.ts";
 import { Saver } from "./saver.ts";
 import { saveWrite } from "./saving.ts";
@@ -79,7 +80,7 @@ export class Writer<V> {
     const key = scope.key(name);
     const attempt = (): Promise<UnsavedPutResult> => {
       const expiry = scope.host.unsaved.latestWriteUs;
-      const options = { if: put.if, turn: put.turn ?? 0, isUnsaved: true, expiry } as Put;
+      const options = { if: put.if, turn: put.turn ?? 0, isUnsaved: true, expiry } as ReportingPut;
       return scope.store(key, encoded, options, unsavedPutResultOf, call);
     };
     return this.#write(name, key, attempt, () => encoded, call, sequence);
@@ -117,7 +118,7 @@ export class Writer<V> {
       }
       if (!result.stored) return result;
       const { notice, tokenEpoch, lsn, times } = result;
-      unsaved.latestWriteUs = Math.max(unsaved.latestWriteUs, times?.[0] ?? 0);
+      unsaved.latestWriteUs = Math.max(unsaved.latestWriteUs, times?.writtenUs ?? 0);
       if (notice === PutNotice.saveNow || unsaved.isStopping) {
         const { bytes: value, flags, plainBytes } = encodedOf(result);
         const saving = saveWrite(scope, name, {

@@ -4,7 +4,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { raceTimeout } from "../../base/runtime.ts";
 import type { Operation } from "../../engine/keyspace/operation.ts";
 import { copyOfLoaded, isLoaded, type Loaded, readOrLoadOf } from "../../engine/operations/types/loads.ts";
-import type { Result } from "../../engine/results/result.ts";
+import type { Failure, Result } from "../../engine/results/result.ts";
 import { timeoutMsOf } from "../options/calls.ts";
 import { tagsOverDefaults } from "../options/entry-options.ts";
 import { eagerOf, hardTimeoutMsOf, type LoadOptions } from "../options/load-options.ts";
@@ -41,9 +41,9 @@ export class FirstRead implements ReadRules<Negative> {
   }
 
   /** Rejects when the key's circuit opens or the call's timeout ends. `KeyLoad` then falls back or reports the error. */
-  send<T>(
-    read: Operation,
-    decode: (result: Result) => T,
+  send<R extends Result, T>(
+    read: Operation<R | Failure>,
+    decode: (result: R) => T,
     tags: readonly Buffer[] = [],
   ): Promise<T | undefined> {
     const scope = this.#scope;
@@ -59,7 +59,7 @@ export class FirstRead implements ReadRules<Negative> {
     const key = read.keys[0]!.buffer;
     const answer = scope.execute(readOrLoadOf(read, terms), (result) => {
       this.#isHit = !isLoaded(result);
-      if (this.#isHit) return decode(result);
+      if (!isLoaded(result)) return decode(result);
       this.#loaded = copyOfLoaded(result);
       return undefined;
     });

@@ -6,7 +6,8 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { microtask } from "../../base/runtime.ts";
 import { nameOf } from "../../engine/keyspace/key-name.ts";
-import { Code, type Operation, ofKey, type Request } from "../../engine/keyspace/operation.ts";
+import type { OperationOf } from "../../engine/keyspace/operation.ts";
+import { Code, ofKey, type Request } from "../../engine/keyspace/operation.ts";
 import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
 import { type Found, removalOf, storedOf, wasRemoved } from "../../engine/operations/types/entries.ts";
 import { type Basis, Status, type Token } from "../../engine/operations/types/load-completion.ts";
@@ -18,7 +19,7 @@ import {
   type LoadRequest,
   loadOf,
 } from "../../engine/operations/types/loads.ts";
-import type { Result } from "../../engine/results/result.ts";
+import type { Failure, Result } from "../../engine/results/result.ts";
 import { type CallOptions, isOne } from "../options/calls.ts";
 import type { Host } from "../requests/host.ts";
 import { send } from "../requests/send.ts";
@@ -157,7 +158,7 @@ export class SharedLoads {
   }
 
   /** Completes the load by sending its value to the owner. For the result, see `completeLoad`. */
-  complete(key: Buffer, put: Operation): Promise<ReturnType<typeof storedOf>> {
+  complete(key: Buffer, put: OperationOf<"put">): Promise<ReturnType<typeof storedOf>> {
     return this.#sendGuarded(key, put, storedOf);
   }
 
@@ -223,7 +224,11 @@ export class SharedLoads {
     return this.#host.breaker.call(key, "none", () => this.#host.joined());
   }
 
-  #sendGuarded<T>(key: Buffer, request: Request, decode: (result: Result) => T): Promise<T> {
+  #sendGuarded<R extends Result, T>(
+    key: Buffer,
+    request: Request<R | Failure>,
+    decode: (result: R) => T,
+  ): Promise<T> {
     return this.#host.breaker.guard(key, send(this.#host, request, decode));
   }
 }

@@ -7,6 +7,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import { mayChange } from "../../engine/operations/execute.ts";
 import { withHolder } from "../../engine/operations/types/loads.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { NearReader } from "../../node/near/near-reader.ts";
 import type { CacheNode } from "../../node/node.ts";
 import type { Done } from "../../node/protocol/answers.ts";
@@ -131,6 +132,7 @@ export class DirectNode implements NodeHandle {
     return snapshot === undefined ? 0 : snapshot.epoch + snapshot.copyBytesSent;
   }
 
+  execute<R extends Result>(request: Request<R>, done: Done<R>, deadlineMs?: number): void;
   execute(request: Request, done: Done, deadlineMs?: number): void {
     const node = this.#started?.node;
     this.near?.lapsedHits.precede(request);

@@ -7,14 +7,14 @@ import { atomicBatchOf, Code, ofKey } from "../../engine/keyspace/operation.ts";
 import { unrestorableTagBytes } from "../../engine/keyspace/reserved-tags.ts";
 import { scanOf } from "../../engine/operations/databases.ts";
 import { type Found, foundOf, isNegative, putOf } from "../../engine/operations/types/entries.ts";
-import { isFailure } from "../../engine/results/result.ts";
+import { isFailure, succeeded } from "../../engine/results/result.ts";
+import { scanTuple } from "../../engine/results/tuples.ts";
 import type { HookAccess, NodeHooks } from "../../node/hook-access.ts";
 import { backupOf, restoreBackup } from "../../node/hook-backups.ts";
 import { type HookSettings, type OwnershipChange, wrapHooks } from "../../ring/ownership/hook-types.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
-import type { Span } from "../../storage/span.ts";
 import { redactedMessageOf } from "../../telemetry/redaction.ts";
 import { Codec, type CodecOptions } from "../encoding/codec.ts";
 import { keyBytes, requireKey } from "../encoding/keys.ts";
@@ -197,7 +197,7 @@ class PartitionEntries<V> implements HookCache<V> {
 
   /** The result is valid until the next request. */
   #find(partition: number, key: Buffer): Found | undefined {
-    const found = foundOf(this.#access.execute(partition, ofKey(Code.find, key)));
+    const found = foundOf(succeeded(this.#access.execute(partition, ofKey(Code.find, key))));
     if (found === undefined || found.isStale || isNegative(found)) return undefined;
     return this.#codec.version.accepts(found) ? found : undefined;
   }
@@ -205,11 +205,11 @@ class PartitionEntries<V> implements HookCache<V> {
   async *#keysOf(partition: number): AsyncGenerator<Buffer, void> {
     for (let cursor = 0; cursor < cursorEnd;) {
       await this.#access.pause(partition);
-      const page = this.#access.execute(
+      const [page] = this.#access.execute(
         partition,
         atomicBatchOf([scanOf(0, cursor, chunkEntries)], partition),
       );
-      const [[next, found]] = page as unknown as [[number, Span[]]];
+      const { cursor: next, keys: found } = scanTuple.decode(succeeded(page));
       cursor = next;
       // A key stored through the Redis or HTTP API may be empty or not UTF-8.
       yield* found.map(({ buffer }) => Buffer.from(buffer)).filter((key) => key.length > 0 && isUtf8(key));

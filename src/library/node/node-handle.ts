@@ -5,6 +5,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { CacheNode } from "../../node/node.ts";
 import type { Done } from "../../node/protocol/answers.ts";
 import type { LocalReads } from "../../node/routing/local-reads.ts";
@@ -74,7 +75,7 @@ export interface NodeHandle extends HandoverProgress {
   readonly loss: RingcacheError | undefined;
 
   /** Like `CacheNode.execute`, but waits for the node to join, and names the node as the holder of a load. */
-  execute(request: Request, done: Done, deadlineMs?: number): void;
+  execute<R extends Result>(request: Request<R>, done: Done<R>, deadlineMs?: number): void;
   /** Sends the queued requests and delivers the results that have arrived, without waiting for the event loop. */
   poll(): void;
   /** Puts the node on standby after a signal; it keeps executing operations. Stops a first join that is pending. */

@@ -1,14 +1,14 @@
 /** One process's exchanges with the owner of a rate-limit counter. Each request reports the calls answered locally. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import type { Request } from "../../engine/keyspace/operation.ts";
+import type { OperationOf } from "../../engine/keyspace/operation.ts";
 import {
   type Charge,
   countOf,
   type WindowCount,
   windowCountOf,
 } from "../../engine/operations/types/rate-limits.ts";
-import type { Result } from "../../engine/results/result.ts";
+import { failureErrorOf, isFailure } from "../../engine/results/result.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { EarlyCalls } from "./early-calls.ts";
 import { type Instant, instantOf, LocalWindow, type Reading, type Rule } from "./local-window.ts";
@@ -17,7 +17,7 @@ export type CounterNode = Pick<NodeHandle, "runtime" | "nodeCount" | "execute">;
 
 export interface CountedCall {
   /** The window's count after the call, or the owner's failure. */
-  readonly sum: Result;
+  readonly sum: WindowCount["sum"];
   /** The call has a `cost` that didn't fit, and wasn't counted. */
   readonly isDenied: boolean;
   /** End of the window, in Unix milliseconds on this process's clock. */
@@ -33,7 +33,7 @@ export function countedCallOf(
   return { sum: sum ?? 0, isDenied, resetAt: Math.round(nowMs + (sum === null ? windowMs : ttlMs)) };
 }
 
-export type Send = (request: Request) => Promise<WindowCount>;
+export type Send = (request: OperationOf<"countCalls">) => Promise<WindowCount>;
 
 /** The node and the memory budget that all local counters share. */
 export interface CounterTable {
@@ -140,9 +140,11 @@ export class LocalCounter {
     if (this.unsent === 0) return;
     const send: Send = (request) =>
       new Promise((resolve, reject) => {
-        this.#node.execute(request, (error, result) =>
-          error === undefined ? resolve(windowCountOf(result)) : reject(error),
-        );
+        this.#node.execute(request, (error, result) => {
+          if (error !== undefined) reject(error);
+          else if (isFailure(result)) reject(failureErrorOf(result));
+          else resolve(windowCountOf(result));
+        });
       });
     this.add(0, send).catch(() => {});
   }

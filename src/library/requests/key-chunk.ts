@@ -12,7 +12,8 @@ import {
   type Request,
 } from "../../engine/keyspace/operation.ts";
 import { kindOf, mayChange } from "../../engine/operations/execute.ts";
-import { isFailure, type Result, resultSizeBytes } from "../../engine/results/result.ts";
+import type { Failure } from "../../engine/results/result.ts";
+import { failureErrorOf, isFailure, type Result, resultSizeBytes } from "../../engine/results/result.ts";
 import { operationSizeBytes, recordBytesMax } from "../../node/protocol/frame-wire.ts";
 import type { Removal } from "../../node/routing/removal.ts";
 import { partitionOf, slotCount, slotOf } from "../../ring/partition-map/slots.ts";
@@ -20,7 +21,6 @@ import type { Results } from "../encoding/results.ts";
 import type { CallOptions } from "../options/calls.ts";
 import { mayBeLockSpan } from "./reserved-keys.ts";
 import type { Scope } from "./scope.ts";
-import { failureErrorOf } from "./send.ts";
 
 /** Keeps a request small enough to share a frame. */
 const batchBytesMax = recordBytesMax / 2;
@@ -83,7 +83,10 @@ export class KeyChunk<T> {
   }
 
   /** Like `Scope.execute`, for the key that is being added. */
-  readonly queue = (operation: Operation, decode: (result: Result) => unknown): Promise<never> => {
+  readonly queue = <R extends Result>(
+    operation: Operation<R | Failure>,
+    decode: (result: R) => unknown,
+  ): Promise<never> => {
     const key = operation.keys[0]!;
     const partition = partitionOf(slotOf(key.bytes, key.from, key.to), this.#partitionCount);
     // A replica can answer a batch only if no read in it fills the near cache.

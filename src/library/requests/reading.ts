@@ -3,6 +3,7 @@
  * locally return without a promise.
  */
 
+import type { OperationOf } from "../../engine/keyspace/operation.ts";
 import { Code, getOf, type Operation, onlyUnversioned, operation } from "../../engine/keyspace/operation.ts";
 import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
 import {
@@ -12,7 +13,8 @@ import {
   foundOf,
   isNegative,
 } from "../../engine/operations/types/entries.ts";
-import type { Result } from "../../engine/results/result.ts";
+import type { Failure, Result } from "../../engine/results/result.ts";
+import type { FindTuple } from "../../engine/results/tuples.ts";
 import { notLocal } from "../../node/routing/local-reads.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import type { Span } from "../../storage/span.ts";
@@ -44,7 +46,11 @@ export interface ReadRules<N> extends Wanted {
   /** A miss isn't counted, because the load looks the key up again. */
   readonly precedesLoad?: boolean;
   /** Replaces `Scope.execute`. For `tags`, see `Scope.requiredTags`. */
-  send?<T>(read: Operation, decode: (result: Result) => T, tags?: readonly Buffer[]): Promise<T | undefined>;
+  send?<R extends Result, T>(
+    read: Operation<R | Failure>,
+    decode: (result: R) => T,
+    tags?: readonly Buffer[],
+  ): Promise<T | undefined>;
 }
 
 const noRules: ReadRules<never> = {};
@@ -81,8 +87,8 @@ export function read<V, N = never>(
   const own = call === undefined ? scope.readLocal(name, rules.precedesLoad === true) : notLocal;
   if (own !== notLocal) return own;
   const request = getOf(keySpan(scope.fullKey(name)), onlyUnversioned);
-  const decode = (value: Result): V | undefined =>
-    value === null ? undefined : codec.decode(value as Span, name);
+  const decode = (value: Span | null): V | undefined =>
+    value === null ? undefined : codec.decode(value, name);
   return rules.send?.(request, decode) ?? scope.execute(request, decode, call);
 }
 
@@ -97,7 +103,7 @@ function readWithMetadata<V, N>(
   const key = scope.key(name);
   const tags = scope.requiredTags(rules.tags);
   const pendingRead = isNear ? scope.near!.beginRead(key, true) : undefined;
-  const decode = (result: Result): Read<V | N> => {
+  const decode = (result: FindTuple | null): Read<V | N> => {
     const found = foundOf(result);
     if (found === undefined || found.isStale || !satisfies(found, tags)) return undefined;
     if (isNegative(found)) {
@@ -130,7 +136,7 @@ export function exists<V>(
   const key = scope.key(name);
   const isAdmitted = near?.admits(name, Detail.existence) === true;
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
-  const decode = (result: Result): boolean => {
+  const decode = (result: FindTuple | null): boolean => {
     const found = scope.foundOf(result);
     if (found === undefined || found.isStale) return false;
     // A hash can end before its TTL, when its last field expires.
@@ -160,7 +166,7 @@ export function readRecord<V>(
   const isAdmitted = near?.admits(name, Detail.record) === true;
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
   const askedAtMs = host.runtime.monotonicMs();
-  const decode = (result: Result): Read<EntryRecord> => {
+  const decode = (result: FindTuple | null): Read<EntryRecord> => {
     const given = scope.foundOf(result);
     if (given === undefined) return undefined;
     if (isNegative(given)) {
@@ -184,7 +190,11 @@ export function readRecord<V>(
 }
 
 /** `wanted` has {@link FindFlag}s. */
-function findOperationOf(key: Buffer, pendingRead: PendingRead | undefined, wanted = 0): Operation {
+function findOperationOf(
+  key: Buffer,
+  pendingRead: PendingRead | undefined,
+  wanted = 0,
+): OperationOf<"find" | "nearFind"> {
   if (pendingRead === undefined) return operation(Code.find, [key], { flags: wanted });
   const flags = wanted | FindFlag.withNegative;
   return pendingRead.session === undefined

@@ -19,7 +19,8 @@ import {
   putOf,
 } from "../../engine/operations/types/entries.ts";
 import { SetFlag } from "../../engine/operations/types/strings.ts";
-import type { Result } from "../../engine/results/result.ts";
+import type { Failure, Result } from "../../engine/results/result.ts";
+import type { FindTuple, PutTuple } from "../../engine/results/tuples.ts";
 import { notLocal } from "../../node/routing/local-reads.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
@@ -74,6 +75,9 @@ export interface ScopeOptions<V> {
   /** Default: those of the root cache. */
   readonly counts?: NamespaceCounts;
 }
+
+/** A write whose options need the operation `put`, whose result says whether it has stored the value. */
+export type ReportingPut = Put & ({ readonly if: NonNullable<Put["if"]> } | { readonly turn: number });
 
 export class Scope<V> {
   readonly host: Host;
@@ -216,7 +220,7 @@ export class Scope<V> {
   }
 
   /** Like `foundOf`, but an entry of another version is missing. */
-  foundOf(result: Result): Found | undefined {
+  foundOf(result: FindTuple | null): Found | undefined {
     const found = foundOf(result);
     return found !== undefined && this.codec.version.accepts(found) ? found : undefined;
   }
@@ -236,7 +240,11 @@ export class Scope<V> {
   }
 
   /** Like {@link executeUnchecked}, but rejects with KEY_INVALID if a lock has the request's key. */
-  execute<T>(request: Request, decode: (result: Result) => T, call?: CallOptions): Promise<T> {
+  execute<R extends Result, T>(
+    request: Request<R | Failure>,
+    decode: (result: R) => T,
+    call?: CallOptions,
+  ): Promise<T> {
     const key = request.keys[0];
     if (key === undefined || !mayBeLockSpan(key)) return this.executeUnchecked(request, decode, call);
     const checked = this.executeUnchecked(
@@ -254,7 +262,11 @@ export class Scope<V> {
   }
 
   /** Like {@link send}, but waits for any write of the request's key that is still being compressed. */
-  executeUnchecked<T>(request: Request, decode: (result: Result) => T, call?: CallOptions): Promise<T> {
+  executeUnchecked<R extends Result, T>(
+    request: Request<R | Failure>,
+    decode: (result: R) => T,
+    call?: CallOptions,
+  ): Promise<T> {
     const { host } = this;
     // `nearFor` records most reads, but not scans or writes that return a value.
     recordRead();
@@ -265,15 +277,25 @@ export class Scope<V> {
 
   /**
    * Stores the value, compressing it if configured. Compression is asynchronous, so later requests for the
-   * key wait for it. Calls therefore take effect in order even if they are not awaited.
+   * key wait for it. Calls therefore take effect in order even if they are not awaited. Only a conditional write, or
+   * one of a backed cache, has a result to decode.
    */
+  store<T>(key: Buffer, encoded: Encoded, put: Put, decode: () => T, call?: CallOptions): Promise<T>;
+  store<T>(
+    key: Buffer,
+    encoded: Encoded,
+    put: ReportingPut,
+    decode: (result: PutTuple) => T,
+    call?: CallOptions,
+  ): Promise<T>;
   store<T>(
     key: Buffer,
     encoded: Encoded,
     put: Put,
-    decode: (result: Result) => T,
+    given: (result: PutTuple) => T,
     call?: CallOptions,
   ): Promise<T> {
+    const decode = given as (result: Result) => T;
     const span = spanOf(key);
     const compressing = mayBeLockSpan(span) ? undefined : this.codec.compress(encoded);
     if (compressing === undefined) return this.execute(writeOperationOf(key, encoded, put), decode, call);

@@ -5,13 +5,7 @@ import { described } from "../../config/options.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import { changesValue, keyCountOf, mayChange } from "../../engine/operations/execute.ts";
 import { blockingMsOf } from "../../engine/operations/types/loads.ts";
-import {
-  type Failure,
-  isFailure,
-  isWrongType,
-  type Result,
-  wrongTypeError,
-} from "../../engine/results/result.ts";
+import { type Failure, failureErrorOf, isFailure, type Result } from "../../engine/results/result.ts";
 import type { Done } from "../../node/protocol/answers.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
 import type { Host } from "./host.ts";
@@ -23,10 +17,10 @@ const timeoutGraceMs = 20;
  * Executes the request and resolves with `decode(result)`. The result's bytes are valid only during that callback. A
  * failure result rejects with WRONG_TYPE or FIELD_INVALID. Invalid or aborted `call` options throw synchronously.
  */
-export function send<T>(
+export function send<R extends Result, T>(
   { handle }: Pick<Host, "handle">,
-  request: Request,
-  decode: (result: Result) => T,
+  request: Request<R | Failure>,
+  decode: (result: R) => T,
   call?: CallOptions,
 ): Promise<T> {
   const timeoutMs = call?.timeout === undefined ? undefined : timeoutMsOf(call.timeout);
@@ -44,7 +38,7 @@ export function send<T>(
       isDone = true;
       if (failure !== undefined) return reject(failure);
       try {
-        resolve(decode(result));
+        resolve(decode(result as R));
       } catch (thrown) {
         reject(thrown);
       }
@@ -65,10 +59,10 @@ export function send<T>(
 }
 
 /** Like {@link send}, but rejects as soon as the circuit of the request's partition is open. */
-export function sendFailingFast<T>(
+export function sendFailingFast<R extends Result, T>(
   host: Host,
-  request: Request,
-  decode: (result: Result) => T,
+  request: Request<R | Failure>,
+  decode: (result: R) => T,
   call?: CallOptions,
 ): Promise<T> {
   const target = ("partition" in request ? request.partition : undefined) ?? request.keys[0]!.buffer;
@@ -78,9 +72,4 @@ export function sendFailingFast<T>(
 
 function outcomeOnceSent(request: Request): Outcome {
   return mayChange(request) ? "unknown" : "none";
-}
-
-export function failureErrorOf(result: Failure): RingcacheError {
-  if (isWrongType(result)) return wrongTypeError();
-  return new RingcacheError("FIELD_INVALID", result.failure.replace(/^[A-Z]+ /, ""));
 }

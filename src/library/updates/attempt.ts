@@ -17,11 +17,11 @@ import {
 } from "../../engine/operations/types/entries.ts";
 import { Status } from "../../engine/operations/types/load-completion.ts";
 import { copyOfLoaded } from "../../engine/operations/types/loads.ts";
-import type { Result } from "../../engine/results/result.ts";
+import type { FindTuple } from "../../engine/results/tuples.ts";
 import { type Encoded, isPacked } from "../encoding/codec.ts";
 import { type CallOptions, isOne, timeoutMsOf } from "../options/calls.ts";
 import { preservedOptionsOf } from "../options/entry-options.ts";
-import type { Scope } from "../requests/scope.ts";
+import type { ReportingPut, Scope } from "../requests/scope.ts";
 import type { UpdateCall } from "./update-call.ts";
 
 /** A turn ends by itself after this long. It grows with the attempts, so that a busy process succeeds eventually. */
@@ -223,7 +223,7 @@ export class Attempt<V> {
     return stored;
   }
 
-  #put(): Put {
+  #put(): ReportingPut {
     const { put, options } = this.#first;
     const found = this.#found;
     // Only a backed cache has a version for a missing value.
@@ -254,7 +254,7 @@ export function hasTurns({ host }: Scope<unknown>): boolean {
   return host.handle.joining === undefined;
 }
 
-function ownFound(result: Result): Found | undefined {
+function ownFound(result: FindTuple | null): Found | undefined {
   const found = foundOf(result);
   return found && copyOfFound(found);
 }

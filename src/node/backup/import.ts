@@ -2,6 +2,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
 import { keySizeBytesMax, valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
+import type { OperationOf } from "../../engine/keyspace/operation.ts";
 import {
   atomicBatchOf,
   Code,
@@ -12,10 +13,11 @@ import {
   setOf,
 } from "../../engine/keyspace/operation.ts";
 import { PackedCursor, scoreBytes } from "../../engine/keyspace/packed.ts";
-import { optionsOfFlags, putOf } from "../../engine/operations/types/entries.ts";
+import { optionsOfFlags, putOf, storedOf } from "../../engine/operations/types/entries.ts";
 import { onlyIfNew } from "../../engine/operations/types/keys.ts";
 import { SetFlag } from "../../engine/operations/types/strings.ts";
-import { isFailure, type Result } from "../../engine/results/result.ts";
+import { isFailure, type Result, succeeded } from "../../engine/results/result.ts";
+import { isTuple } from "../../engine/results/tuple.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { clientKey } from "../../storage/databases.ts";
 import { decodeExtension, Flag, isTimed, keyExpiryOf, Type, typeOf } from "../../storage/extension.ts";
@@ -30,10 +32,12 @@ const entriesMax = 8_192;
 const stagingTtlMs = 60_000;
 
 /** The part of `CacheService` that an import needs. */
+type Write = OperationOf<"set" | "put" | "putRecord">;
+
 export interface ImportTarget {
   readonly partitionCount: number;
   owner(key: Buffer): { readonly partition: number };
-  execute(request: Request, done: Done): void;
+  execute<R extends Result>(request: Request<R>, done: Done<R>): void;
 }
 
 /** Numbers of keys, by outcome. */
@@ -73,7 +77,7 @@ export async function importImage(
   options: ImportOptions,
 ): Promise<Imported> {
   const imported: Imported = { ...none };
-  const byPartition = new Map<number, Operation[]>();
+  const byPartition = new Map<number, Write[]>();
   for (const entry of checkedEntriesOf(image)) {
     if (isPart(entry)) throw new RangeError("a part of a collection needs a batch");
     if (isExpired(entry, options.nowMs)) {
@@ -86,9 +90,9 @@ export async function importImage(
     byPartition.set(partition, writes);
     writes.push(writeOf(entry, options));
   }
-  const write = async (writes: readonly Operation[]): Promise<void> => {
+  const write = async (writes: readonly Write[]): Promise<void> => {
     for (const result of await executeAll(service, writes)) {
-      if (result === null || (Array.isArray(result) && result[0] === 0)) imported.kept++;
+      if (result === null || (isTuple(result) && !storedOf(result).stored)) imported.kept++;
       else imported.stored++;
     }
   };
@@ -132,7 +136,7 @@ async function commit(
 ): Promise<Partial<Imported>> {
   const writes = await commitOf(service, staging, entry, options);
   if (writes === undefined) return {};
-  const [unchanged, , renamed] = (await execute(service, atomicBatchOf(writes))) as readonly Result[];
+  const [unchanged, , renamed] = await execute(service, atomicBatchOf(writes));
   if (unchanged !== 1) return {};
   return renamed === 0 ? { kept: 1 } : { stored: 1 };
 }
@@ -146,10 +150,10 @@ export async function commitOf(
 ): Promise<Operation[] | undefined> {
   const counting = operation(Code.countMembers, [staging], { flags: typeOf(entry.flags) });
   const reads = atomicBatchOf([ofKey(Code.version, staging), counting]);
-  const [version, count] = (await execute(service, reads)) as readonly [readonly number[], number];
+  const [version, count] = await execute(service, reads);
   if (count !== options.count) return undefined;
   return [
-    operation(Code.guard, [staging], { versions: version }),
+    operation(Code.guard, [staging], { versions: succeeded(version) }),
     operation(Code.expire, [staging], { expiry: expiryOf(entry.expiresAtMs, options) }),
     operation(Code.rename, [staging, entry.key], { flags: options.replace ? 0 : onlyIfNew }),
     // Takes effect only if the target was created meanwhile and is kept.
@@ -194,7 +198,7 @@ function expiryOf(atMs: number, { nowMs, shiftMs }: ImportOptions): number {
 export function writeOf(
   { key, value: stored, expiresAtMs, flags }: BackupEntry,
   options: ImportOptions,
-): Operation {
+): Write {
   const { nowMs, replace, shiftMs } = options;
   if (shiftMs !== undefined && (flags & Flag.length) !== 0)
     return operation(Code.putRecord, [key], { recordFlags: flags, expiresAtMs, shiftMs, record: stored });
@@ -234,13 +238,13 @@ function addOf(key: Buffer, part: BackupEntry): Operation {
  * Uses one atomic batch if possible, and splits it if it is too large. Its size includes the existing values,
  * which only the owner knows.
  */
-async function executeAll(
+async function executeAll<R extends Result>(
   service: ImportTarget,
-  operations: readonly Operation[],
-): Promise<readonly Result[]> {
+  operations: readonly Operation<R>[],
+): Promise<readonly R[]> {
   if (operations.length === 1) return [await execute(service, operations[0]!)];
   try {
-    return (await execute(service, atomicBatchOf(operations))) as readonly Result[];
+    return await execute(service, atomicBatchOf(operations));
   } catch (error) {
     if (!(error instanceof RingcacheError) || error.code !== "OPERATION_TOO_LARGE") throw error;
     const half = operations.length >> 1;
@@ -249,7 +253,7 @@ async function executeAll(
   }
 }
 
-export function execute(service: ImportTarget, request: Request): Promise<Result> {
+export function execute<R extends Result>(service: ImportTarget, request: Request<R>): Promise<R> {
   return new Promise((resolve, reject) => {
     service.execute(request, (error, result) => {
       const results: readonly Result[] = Array.isArray(result) ? result : [result];

@@ -1,8 +1,9 @@
 /** Applies one write of an attic restore. Keys that have changed since it was planned are left alone. */
 
 import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../../engine/keyspace/operation.ts";
+import { versionsOf } from "../../engine/operations/types/keys.ts";
 import { logRestoreOf } from "../../engine/operations/types/restore-log.ts";
-import type { Result } from "../../engine/results/result.ts";
+import { succeeded } from "../../engine/results/result.ts";
 import {
   checkedEntriesOf,
   commitOf,
@@ -32,12 +33,11 @@ export async function mergeImage(service: ImportTarget, request: MergeRequest): 
     if (writes === undefined) return notApplied;
     const guards = [...guardOf(pending, tokenEpoch), ...writes.guards];
     const parts = [...guards, ...logging, ...writes.changes];
-    const results =
-      parts.length === 0 ? [] : ((await execute(service, atomicBatchOf(parts, partition))) as Result[]);
+    const results = parts.length === 0 ? [] : await execute(service, atomicBatchOf(parts, partition));
     if (results.length === parts.length && results[guards.length + logging.length - 1] !== 0) {
       const written = new Set(pending);
       const changed = entries.flatMap((entry, i) => (written.has(entry) ? [] : [i]));
-      return { applied: true, version: log ? (results[guards.length] as number) : 0, changed };
+      return { applied: true, version: log ? Number(results[guards.length]) : 0, changed };
     }
     const unchanged = await unchangedOf(service, pending, tokenEpoch);
     if (unchanged === undefined || unchanged.length === pending.length) return notApplied;
@@ -58,11 +58,10 @@ async function unchangedOf(
   tokenEpoch: number,
 ): Promise<BackupEntry[] | undefined> {
   if (entries.length === 0) return [];
-  const [versions] = (await execute(service, atomicBatchOf([operation(Code.version, keysOf(entries))]))) as [
-    number[],
-  ];
-  return versions.at(-1) === tokenEpoch
-    ? entries.filter(({ version }, i) => versions[i] === version)
+  const [versions] = await execute(service, atomicBatchOf([operation(Code.version, keysOf(entries))]));
+  const live = versionsOf(succeeded(versions));
+  return live.tokenEpoch === tokenEpoch
+    ? entries.filter(({ version }, i) => live.lsns[i] === version)
     : undefined;
 }
 

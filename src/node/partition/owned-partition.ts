@@ -21,7 +21,7 @@ import { Invalidation, Verdict } from "../../storage/invalidations.ts";
 import { type Key, keyOf, type Span } from "../../storage/span.ts";
 import type { PartitionReaders } from "../near/partition-readers.ts";
 import { beginWait, type Listener } from "../protocol/answers.ts";
-import { lockOperationOf, optionsIn, TokenFlag } from "../protocol/lock-wire.ts";
+import { accepted, lockOperationOf, optionsIn, TokenFlag } from "../protocol/lock-wire.ts";
 import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
 import { resultOf, type WriteAnswer, writeAnswerOf } from "../protocol/wire.ts";
 import { atomicBatchKind, type Cause, type DedupRecord, type OneWrite } from "../protocol/write-wire.ts";
@@ -350,14 +350,16 @@ export class OwnedPartition implements StreamOwner {
       return answerNow(to, number, [locks.lock(operation, wallMs + data.clockOffsetMs, data.lsn)]);
     if (operation.code === Code.unlock) {
       locks.unlock(operation);
-      return answerNow(to, number, [1]);
+      return answerNow(to, number, [accepted]);
     }
     const options = optionsIn(operation);
     const lock = locks.use(operation, request, options);
     if (typeof lock === "number") return answerNow(to, number, [lock]);
-    if ((options.flags & TokenFlag.commit) !== 0) return this.#answer(to, number, [1]);
+    if ((options.flags & TokenFlag.commit) !== 0) return this.#answer(to, number, [accepted]);
     const readsClock = (options.flags & TokenFlag.readClock) !== 0;
-    return answerNow(to, number, [readsClock ? this.#keyspace.scriptClock.earliestFor(lock.slots) : 1]);
+    return answerNow(to, number, [
+      readsClock ? this.#keyspace.scriptClock.earliestFor(lock.slots) : accepted,
+    ]);
   }
 
   /** Stops granting slot locks and reservations, and resolves when none is held. */

@@ -30,6 +30,10 @@ export function beginWait(listener: Listener, number: number, streams: readonly 
 
 /**
  * The callback of `CacheNode.execute`. Called exactly once, in the same tick if this node owns the key and nothing has to
- * wait. The result is valid only during the call. `node` is the node that executed the request.
+ * wait. The result is null after an error, and valid only during the call. `node` is the node that executed the request.
  */
-export type Done = (error: RingcacheError | undefined, result: Result, node: string) => void;
+export type Done<R extends Result = Result> = (
+  error: RingcacheError | undefined,
+  result: R,
+  node: string,
+) => void;

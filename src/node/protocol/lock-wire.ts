@@ -1,9 +1,27 @@
 /**
- * Encodes slot locks as requests. Each is an atomic batch whose first operation names the lock: see
- * `docs/contributing/internals/transactions.md`.
+ * The requests for slot locks: see `docs/contributing/internals/transactions.md`. Each is an atomic batch for one partition,
+ * whose first operation names the lock. For its holder, a lock is in one of three states:
+ *
+ * - **requested:** {@link lockOf} has been sent, and the lock's token is {@link notGranted}. The holder may only repeat
+ *   the request, or cancel it with {@link unlockOf}.
+ * - **held:** the owner has replied with a token. {@link underLock} executes operations and renews the lock, and `lockOf`
+ *   extends it to more slots.
+ * - **ended:** the holder has sent `unlockOf`, the lease has run out, or the partition has a new owner. In the last two
+ *   cases, the holder finds out only when a request is {@link refused}.
+ *
+ * The first result of each batch is the owner's answer:
+ *
+ * | Request | Answer |
+ * |---|---|
+ * | `lockOf` | The token, or `refused` |
+ * | `unlockOf` | {@link accepted} |
+ * | `underLock` | `accepted`, followed by the operations' results; or `refused` or a {@link Declined} reason alone |
+ * | `underLock` with `TokenFlag.readClock` | A time, or `refused` |
  */
 
+import { invariant } from "../../base/invariant.ts";
 import { At } from "../../engine/arguments/fields.ts";
+import type { ResultOf } from "../../engine/keyspace/operation.ts";
 import {
   type AtomicBatch,
   atomicBatchCode,
@@ -14,6 +32,7 @@ import {
   type Request,
 } from "../../engine/keyspace/operation.ts";
 import { partsOf } from "../../engine/operations/execute.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { slotCount, slotOf } from "../../ring/partition-map/slots.ts";
 
 /** A special slot number that means all slots of the partition. */
@@ -21,26 +40,29 @@ export const allSlots: number = slotCount;
 
 /** What a lock request does if it can't be granted at once. */
 export const LockMode = {
-  /** It is refused. */
+  /** The owner refuses the request. */
   try: 0,
-  /** It waits for other holders, but not for a handover, because its sender holds other locks. */
+  /** The request waits for other holders, but not for a handover, because its sender holds other locks. */
   queue: 1,
-  /** It waits for both. */
+  /** The request waits for other holders, and for a handover. */
   wait: 2,
 } as const;
 export type LockMode = (typeof LockMode)[keyof typeof LockMode];
 
-/** A flag beside the {@link LockMode}: the holder only reads, so others may read too. It needs feature level 10. */
+/** Added to the {@link LockMode} if the holder only reads, so that other transactions may read too. Needs feature level 10. */
 export const sharedFlag = 4;
 
 export function modeOf({ flags }: Operation): LockMode {
   return (flags & ~sharedFlag) as LockMode;
 }
 
-/** The first result of a request whose lock was not granted, or has ended. Nothing was executed. */
+/** The lock was not granted, or has ended. Nothing was executed. */
 export const refused = 0;
+export const accepted = 1;
+/** The token of a lock that has only been requested. An owner's tokens are positive. */
+export const notGranted = 0;
 
-/** Other first results of a request with {@link TokenOptions}. Nothing was executed. */
+/** Why the owner has executed nothing, although the lock is still held. Only requests with {@link TokenOptions} are declined. */
 export const Declined = {
   /** Another transaction holds a slot that the lock doesn't cover yet. */
   conflict: 2,
@@ -52,8 +74,9 @@ export const Declined = {
   irreversible: 5,
 } as const;
 
+/** A *renewal* is an {@link underLock} request without operations. */
 export const TokenFlag = {
-  /** The lock is extended to the request's slots if they are free. A write is declined if it might not be undone. */
+  /** For a long script: the lock is extended to the request's slots if they are free, and a write is declined if the undo log is nearly full. */
   long: 1,
   /** The result doesn't wait for replicas and near caches. */
   commitLater: 8,
@@ -86,7 +109,7 @@ function encodeOptions({ flags, timeMicros }: TokenOptions): Buffer | undefined 
   return encoded;
 }
 
-/** The lease of a holder that is no longer a member. After a graceful leave it may still be finishing commands. */
+/** The lease of a lock whose holder is no longer a member. After a graceful leave, the holder may still be finishing commands. */
 export const departedLeaseMs = 200;
 
 export interface LockId {
@@ -94,17 +117,18 @@ export interface LockId {
   /** The holder's incarnation, a slash and a number. It identifies retries and cancels requests in flight. */
   readonly name: Buffer;
   /**
-   * Issued by the owner, so that a lock that was granted again is not mistaken for the old one. 0 until it is
-   * granted.
+   * Issued by the owner, so that a lock that was granted again under the same name is not mistaken for the old
+   * one. Until then, it is {@link notGranted}.
    */
   readonly token: number;
 }
 
+/** The incarnation in a {@link LockId.name}. */
 export function holderOf(name: string): string {
   return name.slice(0, name.lastIndexOf("/"));
 }
 
-/** A lock request, whose result is the token. If the lock is already held, it is extended to these slots. `flags`: its mode and {@link sharedFlag}. */
+/** Requests the lock or, if it is already held, extends it to these slots. `flags` has a {@link LockMode} and {@link sharedFlag}. */
 export function lockOf(
   { partition, name }: LockId,
   slots: ReadonlySet<number>,
@@ -117,11 +141,13 @@ export function lockOf(
   return atomicBatchOf([operation(Code.lock, [], { flags, leaseMs, name, slots: encoded })], partition);
 }
 
+/** Decodes the slots of {@link lockOf}. */
 export function slotsToLock({ values }: Operation): number[] {
   const encoded = values[At.lock.slots]!.buffer;
   return Array.from({ length: encoded.length / 2 }, (_, i) => encoded.readUInt16BE(2 * i));
 }
 
+/** Releases the lock, or cancels its request. `timeMicros` is the latest time that its scripts have seen, or 0. */
 export function unlockOf({ partition, name }: LockId, timeMicros = 0): AtomicBatch {
   return atomicBatchOf(
     [operation(Code.unlock, [], { name, options: encodeOptions({ flags: 0, timeMicros }) })],
@@ -129,12 +155,13 @@ export function unlockOf({ partition, name }: LockId, timeMicros = 0): AtomicBat
   );
 }
 
-/** Executes the operations under the lock, and renews it. Their results follow the token's. */
+/** Executes the operations under a held lock, and renews the lock. */
 export function underLock(
   { partition, name, token }: LockId,
   parts: readonly Operation[],
   options: TokenOptions = noOptions,
-): AtomicBatch {
+): AtomicBatch<readonly [answer: ResultOf<"token">, ...results: Result[]]> {
+  invariant(token !== notGranted, "a request was sent under a lock that hasn't been granted");
   const first = operation(Code.token, [], { token, name, options: encodeOptions(options) });
   return atomicBatchOf([first, ...parts], partition);
 }
@@ -145,7 +172,7 @@ export function lockOperationOf(request: Request): Operation | undefined {
   return first !== undefined && first.code >= Code.lock && first.code <= Code.token ? first : undefined;
 }
 
-/** Every other operation without a key covers its whole partition. */
+/** The operations that touch no entry. Any other operation without a key covers its whole partition. */
 const markers: ReadonlySet<Code> = new Set([
   Code.limit,
   Code.token,

@@ -22,6 +22,8 @@ import {
   resultSizeBytes,
   wrongType,
 } from "../../engine/results/result.ts";
+import type { EntryTuple } from "../../engine/results/tuples.ts";
+import { entryTuple } from "../../engine/results/tuples.ts";
 import { unknownRequest } from "../../peers/framing/frames.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 
@@ -373,7 +375,8 @@ export function encodeAnswer(request: Request, result: Result): Buffer {
   if (result === null || result === 0) return absentAnswer;
   if (form !== Form.get) return foundFrame(0, 0);
   if (isFailure(result)) return wrongTypeAnswer;
-  const [value, ttlMs] = Array.isArray(result) ? (result as [Span, number]) : [result as Span, 0];
+  const { value, ttlMs } =
+    result instanceof Span ? { value: result, ttlMs: 0 } : entryTuple.decode(result as EntryTuple);
   const frame = foundFrame(ttlMs, value.length);
   putSpan(frame, foundHeaderBytes, value);
   return frame;
@@ -396,7 +399,7 @@ export function decodeAnswer(request: Request, frame: Buffer): Result {
   if (!isFound) return null;
   const value = new Span().of(frame, foundHeaderBytes);
   value.isOwn = ownsItsMemory(frame);
-  return request.code === Code.entry ? [value, frame.readDoubleBE(1)] : value;
+  return request.code === Code.entry ? entryTuple.encode({ value, ttlMs: frame.readDoubleBE(1) }) : value;
 }
 
 export const absentAnswer: Buffer = Buffer.from([AnswerCode.absent]);

@@ -9,6 +9,7 @@ import { partsOf } from "../../engine/operations/execute.ts";
 import { foundOf } from "../../engine/operations/types/entries.ts";
 import { acceptsHit, hitOf, requiredTagsOf } from "../../engine/operations/types/loads.ts";
 import type { Result } from "../../engine/results/result.ts";
+import type { FindTuple } from "../../engine/results/tuples.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import { recordSizeBytes } from "../protocol/frame-wire.ts";
@@ -277,8 +278,9 @@ export class Hedge implements Sendable {
   }
 }
 
-function answersLoad(result: Result, load: Operation): boolean {
-  const found = foundOf(result);
+/** `result` is that of the `find` that replaces a load at a replica. */
+function answersLoad(result: Result, load: Operation): result is FindTuple {
+  const found = foundOf(result as FindTuple | null);
   if (found === undefined || found.isStale || typeOf(found.flags) !== Type.string) return false;
   return satisfies(found, requiredTagsOf(load));
 }

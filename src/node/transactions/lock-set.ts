@@ -11,6 +11,7 @@ import {
   type LockId,
   LockMode,
   lockOf,
+  notGranted,
   refused,
   sharedFlag,
   TokenFlag,
@@ -74,7 +75,7 @@ export class LockSet {
   /** The partition's lock, if it has been granted. */
   granted(partition: number): LockId | undefined {
     const lock = this.#locks.get(partition);
-    return lock?.token === 0 ? undefined : lock;
+    return lock?.token === notGranted ? undefined : lock;
   }
 
   /** The owner has extended the partition's lock along with a request. */
@@ -131,7 +132,7 @@ export class LockSet {
 
   /** An error counts as `refused`. */
   #renewAll(flags: number): Promise<{ partition: number; result: number }[]> {
-    const held = [...this.#locks.values()].filter(({ token }) => token !== 0);
+    const held = [...this.#locks.values()].filter(({ token }) => token !== notGranted);
     return Promise.all(
       held.map(async (lock) => {
         const result = await this.#context.send(underLock(lock, [], { flags, timeMicros: 0 }));
@@ -182,13 +183,13 @@ export class LockSet {
     const lock = this.#locks.get(partition) ?? {
       partition,
       name: context.newName(),
-      token: 0,
+      token: notGranted,
       slots: new Set(),
     };
     this.#locks.set(partition, lock);
     const token = await context.send(lockOf(lock, slots, mode | this.#flags, context.leaseMs), timeoutMs);
     if (token instanceof RingcacheError) return token;
-    if (token === refused || (lock.token !== 0 && lock.token !== token)) return false;
+    if (token === refused || (lock.token !== notGranted && lock.token !== token)) return false;
     lock.token = token;
     for (const slot of slots) lock.slots.add(slot);
     this.hasProgressed = true;

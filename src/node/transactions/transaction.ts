@@ -1,10 +1,12 @@
 /** One attempt of a transaction: executes requests under its locks, and decides what a lost lock means. */
 import { RingcacheError } from "../../base/errors.ts";
+import type { ResultOf } from "../../engine/keyspace/operation.ts";
 import { atomicBatchCode, type Request } from "../../engine/keyspace/operation.ts";
 import { kindOf, mayChange, partsOf } from "../../engine/operations/execute.ts";
 import type { Result } from "../../engine/results/result.ts";
 import type { Done } from "../protocol/answers.ts";
 import {
+  accepted,
   allSlots,
   Declined,
   type LockId,
@@ -30,7 +32,7 @@ export interface TransactionOptions {
   readonly isSpeculative?: boolean;
   /** It only reads its scope, so other readers need not wait. */
   readonly isReadOnly?: boolean;
-  execute(request: Request, done: Done): void;
+  execute<R extends Result>(request: Request<R>, done: Done<R>): void;
 }
 
 /** State shared by all attempts of a transaction. */
@@ -229,10 +231,10 @@ export class Transaction {
       { ...underLock(lock, partsOf(request), options), kind: kindOf(request) },
       (error, result, node) => {
         this.#pendingWrites -= writes;
-        const results = result as readonly Result[];
-        if (error !== undefined) done(error, null, node);
-        else if (results[0] !== 1) {
-          this.#declined(partition, results[0] as number);
+        if (error !== undefined) return done(error, null, node);
+        const [answer, ...results] = result;
+        if (answer !== accepted) {
+          this.#declined(partition, answer);
           this.#dispatch(request, partition, done, true);
         } else {
           if (newSlots !== undefined) this.#locks.extended(partition, newSlots);
@@ -240,14 +242,14 @@ export class Transaction {
             this.#written.delete(partition);
             this.#written.add(partition);
           }
-          done(undefined, request.code === atomicBatchCode ? results.slice(1) : results[1]!, node);
+          done(undefined, request.code === atomicBatchCode ? results : results[0]!, node);
         }
       },
     );
   }
 
   /** The owner hasn't executed a request. After a conflict, it is sent again once its slots are locked. */
-  #declined(partition: number, reason: number): void {
+  #declined(partition: number, reason: ResultOf<"token">): void {
     if (reason === refused) this.#lose(partition);
     else if (reason === Declined.irreversible) this.#stopSpeculating();
     else if (reason === Declined.undoFull)

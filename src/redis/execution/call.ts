@@ -3,6 +3,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
 import type { Done, Listener } from "../../node/protocol/answers.ts";
 import type { Pipeline, Task } from "../../node/transactions/pipeline.ts";
@@ -244,9 +245,9 @@ export class Call {
   }
 
   /** Executes the request, under the call's locks if it has any. Handlers reach the data only through this. */
-  execute(request: Request, done: Done): void {
-    if (this.pipeline !== undefined) this.pipeline.execute(request, listenerOf(done), 0);
-    else (this.attempt?.transaction ?? this.context.service).execute(request, done);
+  execute<R extends Result>(request: Request<R>, done: Done<R>): void {
+    if (this.pipeline !== undefined) this.pipeline.execute(request, listenerOf(done as Done), 0);
+    else (this.attempt?.transaction ?? this.context.service).execute(request, done as Done);
   }
 
   /**

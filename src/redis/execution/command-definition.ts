@@ -1,7 +1,7 @@
 /** One definition per command: metadata, planner or handler, and an optional fast decoder. Every other table is derived from it. */
 
 import type { Code, Operation } from "../../engine/keyspace/operation.ts";
-import type { Result } from "../../engine/results/result.ts";
+import type { Failure, Result } from "../../engine/results/result.ts";
 import type { Key } from "../../storage/span.ts";
 import type { CommandMetadata } from "../registry/command-metadata.ts";
 import type { RawRequest } from "../resp/parser.ts";
@@ -31,11 +31,11 @@ export interface FastDecoder {
  * A fast decoder for a command whose operation or reply has another shape. It allocates the operation, but no
  * arguments or plan.
  */
-export interface OperationDecoder {
+export interface OperationDecoder<R extends Result = Result> {
   /** Undefined for other forms. The operation must be quick, or take time in proportion to its reply. */
-  readonly operation: (key: Key, request: RawRequest) => Operation | undefined;
+  readonly operation: (key: Key, request: RawRequest) => Operation<R | Failure> | undefined;
   /** Writes a successful result. By default, the result itself is the reply. */
-  readonly reply?: (out: ReplyWriter, result: Result) => void;
+  reply?(out: ReplyWriter, result: R): void;
 }
 
 export interface CommandDefinition extends CommandMetadata {

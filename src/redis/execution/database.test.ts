@@ -11,6 +11,7 @@ import { ask } from "../../../tests/support/command.ts";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { askRedis } from "../../../tests/support/redis/node.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
+import { reservedKey } from "../../engine/keyspace/fragments.ts";
 import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { startHttp } from "../../http/server.ts";
 import { type CreateCacheOptions, createCache, Embedded } from "../../index.ts";
@@ -72,6 +73,14 @@ test("SELECT in a transaction applies to later commands, and lasts only if it co
     ["SELECT 1", "RESET"],
   ])
     expect((await send(...lines, "EXISTS a")).at(-1)).toBe(":0");
+});
+
+test("WATCH of a key with the reserved prefix replies with an error, and the connection stays usable", async () => {
+  const client = (await start()).client(0);
+  await expect(client.watch(reservedKey("k"))).rejects.toThrow(
+    "ERR this key prefix is reserved for internal use",
+  );
+  expect(await client.ping()).toBe("PONG");
 });
 
 test("WATCH sees only changes in the key's database", async () => {

@@ -11,6 +11,7 @@
  * partitions is the caller's job: see `isolation.ts`.
  */
 import type { RingcacheError } from "../../base/errors.ts";
+import type { ResultsOf } from "../../engine/keyspace/operation.ts";
 import {
   atomicBatchOf,
   Code,
@@ -46,38 +47,43 @@ const resultBytesMax = 8 * mib;
 /** The cost of an operation to its node, excluding its keys and values; see `costOf`. */
 const operationBytes = 256;
 
-export type Ended = (error: RingcacheError | undefined, results: readonly Result[]) => void;
+/** After an error, there are no results. */
+export type Ended<Results = readonly Result[]> = (
+  error: RingcacheError | undefined,
+  results: Results,
+) => void;
 
 /**
  * All keys must be in one partition. `partition` names it if the operations have no keys. A guard or limit
  * operation may end the batch early, which yields fewer results than operations.
  */
-export function executeAtomicBatch(
+export function executeAtomicBatch<const Parts extends readonly Operation[]>(
   call: Call,
-  operations: readonly Operation[],
-  ended: Ended,
+  operations: Parts,
+  ended: Ended<ResultsOf<Parts>>,
   partition?: number,
 ): void {
   call.execute(atomicBatchOf(operations, partition), (error, results) =>
-    ended(error, error === undefined ? (results as readonly Result[]) : []),
+    ended(error, error === undefined ? results : ([] as ResultsOf<Parts>)),
   );
 }
 
 /**
  * Executes the operations: atomically if all their keys are in one slot, otherwise in per-partition chunks.
- * Calls `each` with every result in order; a result is valid only during that call. Then calls `ended`. After
+ * Calls `visit` with every result in order; a result is valid only during that call. Then calls `ended`. After
  * a failure `ended` is called early, and other operations may still have executed.
  */
-export function eachResult(
+export function eachResult<R extends Result>(
   call: Call,
-  operations: OperationList,
-  each: (result: Result) => void,
+  operations: OperationList<R>,
+  visit: (result: R) => void,
   ended: (error: RingcacheError | undefined) => void,
 ): void {
   if (operations.length === 0) {
     ended(undefined);
     return;
   }
+  const each = visit as (result: Result) => void;
   const together = ofOnePartition(call, operations);
   const inChunks = (): void => new ChunkedOperations(call, operations, each, ended).next();
   if (together === undefined || together.isTruncated) {

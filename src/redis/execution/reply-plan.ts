@@ -5,7 +5,8 @@
  */
 
 import type { Runtime } from "../../base/runtime.ts";
-import type { Operation } from "../../engine/keyspace/operation.ts";
+import type { Operation, ResultsOf } from "../../engine/keyspace/operation.ts";
+import type { Failure } from "../../engine/results/result.ts";
 import { isFailure, isOverLimit, type Result } from "../../engine/results/result.ts";
 import type { RingView } from "../cluster/ring-view.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
@@ -90,13 +91,24 @@ function writeFirst(out: ReplyWriter, results: readonly Result[]): void {
   writeResult(out, results[0]!);
 }
 
+/** A plan with several operations. `reply` receives all their results, failures too. */
+export function planOfAll<const Parts extends readonly Operation[]>(
+  operations: Parts,
+  reply: (out: ReplyWriter, results: ResultsOf<Parts>) => void,
+): Plan {
+  return { operations, reply: reply as Plan["reply"] };
+}
+
 /**
  * A plan with one operation. `reply` writes a successful result; by default the result itself is the reply. A
  * failure is always written as an error.
  */
-export function planOfOne(operation: Operation, reply?: (out: ReplyWriter, result: Result) => void): Plan {
+export function planOfOne<R extends Result>(
+  operation: Operation<R | Failure>,
+  reply?: (out: ReplyWriter, result: R) => void,
+): Plan {
   if (reply === undefined) return { operations: [operation], reply: writeFirst };
   const write: Plan["reply"] = (out, [result]) =>
-    isFailure(result!) ? out.error(result.failure) : reply(out, result!);
+    isFailure(result!) ? out.error(result.failure) : reply(out, result as R);
   return { operations: [operation], reply: write };
 }

@@ -75,30 +75,40 @@ function runSteps(call: Call, steps: Steps): void {
   resume(null);
 }
 
+/** Executes the request. The result may be a failure. */
+export function* run<R extends Result>(request: Request<R>): Steps<R> {
+  return (yield request) as R;
+}
+
+/** Executes the requests concurrently. The results may be failures. */
+export function* runAll<R extends Result>(requests: Request<R>[]): Steps<readonly R[]> {
+  return (yield requests) as readonly R[];
+}
+
 /** Ends the command if the result is a failure. */
-export function* checked<T extends Result>(result: Result): Steps<T> {
+export function* checked<R extends Result>(result: R | Failure): Steps<R> {
   if (isFailure(result)) yield result;
-  return result as T;
+  return result as R;
 }
 
 /** Executes the operation, and ends the command if it fails. */
-export function* ask<T extends Result>(operation: Operation): Steps<T> {
-  return yield* checked<T>(yield operation);
+export function* ask<R extends Result>(operation: Operation<R | Failure>): Steps<R> {
+  return yield* checked((yield operation) as R | Failure);
 }
 
 /**
  * Executes reads concurrently, and visits their results in order. Ends the command if one fails. `resultBytes` is an upper
  * bound for each result.
  */
-export function* askEach<T extends Result>(
-  reads: readonly Operation[],
+export function* askEach<R extends Result>(
+  reads: readonly Operation<R | Failure>[],
   resultBytes: number,
-  visit: (result: T) => void,
+  visit: (result: R) => void,
 ): Steps {
   const width = Math.min(Math.ceil(concurrentBytesMax / resultBytes), concurrentRequestsMax);
   for (let from = 0; from < reads.length; from += width) {
-    for (const result of (yield reads.slice(from, from + width)) as Result[]) {
-      visit(yield* checked<T>(result));
+    for (const result of yield* runAll(reads.slice(from, from + width))) {
+      visit(yield* checked(result));
       yield;
     }
   }
@@ -114,12 +124,9 @@ export class ChunkWriter {
   }
 
   /** The result may be a failure. */
-  *write(chunk: Operation): Steps<Result> {
-    const [result, changes] = (yield atomicBatchOf([
-      chunk,
-      labelOf(chunk, this.#events),
-    ])) as readonly Result[];
+  *write<R extends Result>(chunk: Operation<R>): Steps<R> {
+    const [result, changes] = yield* run(atomicBatchOf([chunk, labelOf(chunk, this.#events)]));
     if (changes !== 0) this.#events = ["", "del"];
-    return result!;
+    return result;
   }
 }

@@ -12,7 +12,6 @@ import { headerBytes } from "../../engine/operations/cost.ts";
 import { execute, fits, mayChange } from "../../engine/operations/execute.ts";
 import {
   detached,
-  type Failure,
   isFailure,
   isLimitError,
   isOverLimit,
@@ -214,7 +213,7 @@ class OwnerHost implements ScriptHost {
       // A script that escalates later has to be rolled back.
       if (mayEscalate && mayChange(operation) && mayOverflow(keyspace.undo!, [operation])) return undefined;
       const result = execute(keyspace, operation);
-      if (isOverLimit(result)) return this.#stop((result as Failure).failure);
+      if (isFailure(result) && isOverLimit(result)) return this.#stop(result.failure);
       if (result instanceof Span) readBytes += result.length;
       if (outputBytes(keyspace) + readBytes > outputBytesMax) return this.#stop(tooMuchWork);
       results.push(operations.length === 1 ? result : detached(result));

@@ -12,7 +12,7 @@ export interface StatementStatus {
   readonly tables: readonly string[];
   /** Why its latest call wasn't cacheable. */
   readonly reason?: string;
-  /** The calls that went to the database, by reason, such as `first call` or `invalidated by public.products.price`. */
+  /** The calls that went to the database, by reason, such as `first call` or `invalidated by an update of public.products.price`. */
   readonly misses?: Readonly<Record<string, number>>;
 }
 

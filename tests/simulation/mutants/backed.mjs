@@ -35,8 +35,9 @@ export const backed = {
   renewVersionFromDisk: [
     {
       file: "engine/operations/types/entries.ts",
-      code: "[writtenUs, deletedUs]",
-      becomes: "[isStale ? keyspace.host.nextWriteUs(0) : writtenUs, deletedUs]",
+      code: "timesTuple.encode(extension)",
+      becomes:
+        "timesTuple.encode({ ...extension, writtenUs: isStale ? keyspace.host.nextWriteUs(0) : writtenUs })",
     },
   ],
   /** A write's time is that of its owner's wall clock, even if the node has seen a later one. */

@@ -54,13 +54,13 @@ export function endOfWrites(values: readonly Span[]): number {
 }
 
 /** All accesses must be reads. Returns the value of each field. */
-export const getBitFields: Execute = (keyspace, { keys, values }) => {
+export const getBitFields: Execute<"getBitFields"> = (keyspace, { keys, values }) => {
   const draft = Draft.of(keyspace, keys[0]!);
   return draft === undefined ? wrongType : values.map((value) => draft.read(decodeAccess(value)));
 };
 
 /** Returns each field's value (the old one for a `set`), or null if it overflowed and failed. */
-export const setBitFields: Execute = (keyspace, { keys, values }) => {
+export const setBitFields: Execute<"setBitFields"> = (keyspace, { keys, values }) => {
   const draft = Draft.of(keyspace, keys[0]!);
   if (draft === undefined) return wrongType;
   const end = endOfWrites(values);

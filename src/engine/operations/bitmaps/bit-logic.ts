@@ -48,7 +48,7 @@ function combine(logic: number, to: Int32Array, from: Int32Array): void {
  * Keys: the destination, then the sources. Flags: a {@link Logic}. Returns the result's length. An empty
  * result deletes the destination.
  */
-export const combineBits: Execute = (keyspace, { keys: [to, ...keys], flags }) => {
+export const combineBits: Execute<"combineBits"> = (keyspace, { keys: [to, ...keys], flags }) => {
   const sources: Buffer[] = [];
   let sizeBytes = 0;
   for (const key of keys) {

@@ -34,7 +34,7 @@ export function bitRangeOf(lengthBytes: number, { code, numbers, flags }: Operat
 }
 
 /** Flags: {@link BitFlag}. Returns the number of set bits. */
-export const countBits: Execute = (keyspace, operation) => {
+export const countBits: Execute<"countBits"> = (keyspace, operation) => {
   if (!keyspace.lookUp(operation.keys[0]!)) return 0;
   if (keyspace.isOpaque) return wrongType;
   const from = operation.numbers[At.countBits.first]!;
@@ -70,7 +70,7 @@ function onesOf(word: number): number {
 }
 
 /** Flags: {@link BitFlag}. Returns the offset of the first matching bit, or -1. */
-export const findBit: Execute = (keyspace, operation) => {
+export const findBit: Execute<"findBit"> = (keyspace, operation) => {
   const bit = (operation.flags & BitFlag.one) === 0 ? 0 : 1;
   if (!keyspace.lookUp(operation.keys[0]!)) return bit === 1 ? -1 : 0;
   if (keyspace.isOpaque) return wrongType;

@@ -40,7 +40,7 @@ export class Union {
 }
 
 /** Returns 1 if the sketch is new or has changed, else 0. */
-export const sketchAdd: Execute = (keyspace, { keys, values }) => {
+export const sketchAdd: Execute<"sketchAdd"> = (keyspace, { keys, values }) => {
   const updates = values[At.sketchAdd.updates]!.buffer;
   const before = sketchUnder(keyspace, keys[0]!);
   if (before !== undefined && "failure" in before) return before;
@@ -58,7 +58,7 @@ export const sketchAdd: Execute = (keyspace, { keys, values }) => {
 };
 
 /** The cardinality. It is cached in the sketch, as in Redis, so that both hold the same bytes. */
-export const sketchCount: Execute = (keyspace, { keys }) => {
+export const sketchCount: Execute<"sketchCount"> = (keyspace, { keys }) => {
   const sketch = sketchUnder(keyspace, keys[0]!);
   if (sketch === undefined) return 0;
   if ("failure" in sketch) return sketch;
@@ -76,13 +76,13 @@ export const sketchCount: Execute = (keyspace, { keys }) => {
 };
 
 /** The union of all keys, as a sketch. */
-export const sketchUnion: Execute = (keyspace, { keys }) => {
+export const sketchUnion: Execute<"sketchUnion"> = (keyspace, { keys }) => {
   const union = unionOf(keyspace, keys);
   return union instanceof Union ? spanOf(union.encode()) : union;
 };
 
 /** Stores the union of all keys and the given sketches at the first key. Returns OK. */
-export const sketchMerge: Execute = (keyspace, { keys, values }) => {
+export const sketchMerge: Execute<"sketchMerge"> = (keyspace, { keys, values }) => {
   const union = unionOf(keyspace, keys);
   if (!(union instanceof Union)) return union;
   for (const { buffer } of values) union.add(buffer);

@@ -21,7 +21,7 @@ type Search = (log: ScriptKey, since: number, limit: number) => Usage;
 function* timestamps(log: ScriptKey, first: number, last: number): Generator<number, undefined> {
   const members = new PackedCursor(
     Type.list,
-    log.execute("read", listRange, Code.listRange, { first, last }) as Span,
+    log.execute("read", listRange, Code.listRange, { first, last }),
   );
   const element = new Span();
   while (members.next()) {

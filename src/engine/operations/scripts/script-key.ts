@@ -3,7 +3,9 @@ import { integerMax, integerOf } from "../../../storage/integer.ts";
 import { type Key, type Span, spanOf } from "../../../storage/span.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { expiresAtMsMax } from "../../keyspace/limits.ts";
+import type { CodeOf, Name } from "../../keyspace/operation.ts";
 import { type ArgumentsOf, Code, type Operation, operation } from "../../keyspace/operation.ts";
+import type { OperationResults } from "../../results/declared.ts";
 import { isFailure, type Result, wrongType } from "../../results/result.ts";
 import { hasMembers } from "../types/collections.ts";
 import { rename } from "../types/keys.ts";
@@ -49,7 +51,7 @@ export class ScriptKey {
 
   hasMember(type: number, name: string): boolean {
     const names = [bytesOf(name)];
-    const [found] = this.execute("read", hasMembers, Code.hasMembers, { flags: type, names }) as number[];
+    const [found] = this.execute("read", hasMembers, Code.hasMembers, { flags: type, names });
     return found === 1;
   }
 
@@ -89,11 +91,16 @@ export class ScriptKey {
     this.#run("update", rename, operation(Code.rename, [this.#key, target.#key]));
   }
 
-  execute<C extends Code>(access: Access, execute: Execute, code: C, given: ArgumentsOf<C>): Result {
+  execute<N extends Name>(
+    access: Access,
+    execute: Execute<N>,
+    code: CodeOf<N>,
+    given: ArgumentsOf<CodeOf<N>>,
+  ): OperationResults[N] {
     return this.#run(access, execute, operation(code, [this.#key], given));
   }
 
-  #run(access: Access, execute: Execute, request: Operation): Result {
+  #run<N extends Name>(access: Access, execute: Execute<N>, request: Operation): OperationResults[N] {
     const result = execute(this.#keyspace, request);
     if (isFailure(result)) throw this.error(access, result.failure);
     return result;

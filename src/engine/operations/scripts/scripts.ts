@@ -38,7 +38,7 @@ function lineOf({ lines, secondKeyLines }: NativeScript, { access, keyIndex }: S
 }
 
 /** Runs a native script. */
-export const script: Execute = (keyspace, { keys, values }) => {
+export const script: Execute<"script"> = (keyspace, { keys, values }) => {
   const sha = values[At.script.sha]!.latin1;
   const args = values.slice(At.script.args).map(({ latin1 }) => latin1);
   const native = nativeScripts.get(sha);
@@ -55,7 +55,7 @@ export const script: Execute = (keyspace, { keys, values }) => {
 };
 
 /** Any other script. The limit failure makes the client's node run it instead. */
-export const evaluate: Execute = (keyspace, operation) =>
+export const evaluate: Execute<"evaluate"> = (keyspace, operation) =>
   keyspace.host?.scripts?.run(keyspace, operation) ?? {
     failure: `${limitPrefix}the key's owner does not run Lua`,
   };

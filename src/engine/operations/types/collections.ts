@@ -16,7 +16,7 @@ import {
   tooMany,
 } from "../../keyspace/packed.ts";
 import { liveFieldsOf, TimedEntry } from "../../keyspace/timed-hash.ts";
-import { type Failure, type Result, wrongType } from "../../results/result.ts";
+import { type Failure, wrongType } from "../../results/result.ts";
 import { removeTimed } from "./field-expiry.ts";
 import { changeEach, Large, readEach, touchedMax, wholeOf } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -103,14 +103,14 @@ export function change(
 }
 
 /** Returns all members, packed; empty if the key is missing. */
-export const members: Execute = (keyspace, { keys, flags }) => {
+export const members: Execute<"members"> = (keyspace, { keys, flags }) => {
   const found = collectionOf(keyspace, keys[0]!, flags);
   if (found === undefined) return wrongType;
   if (keyspace.isTimed) return liveFieldsOf(new TimedEntry(keyspace, keys[0]!).whole(), keyspace.nowMs);
   return wholeOf(keyspace, keys[0]!, flags, found);
 };
 
-export const countMembers: Execute = (keyspace, { keys, flags }) => {
+export const countMembers: Execute<"countMembers"> = (keyspace, { keys, flags }) => {
   const found = collectionOf(keyspace, keys[0]!, flags);
   if (found === undefined) return wrongType;
   if (keyspace.isTimed) return new TimedEntry(keyspace, keys[0]!).count;
@@ -118,7 +118,7 @@ export const countMembers: Execute = (keyspace, { keys, flags }) => {
 };
 
 /** Returns 1 for each name that is a member, else 0. */
-export const hasMembers: Execute = (keyspace, operation) => {
+export const hasMembers: Execute<"hasMembers"> = (keyspace, operation) => {
   const { keys, values, flags } = operation;
   const found = collectionOf(keyspace, keys[0]!, flags, values);
   if (found === undefined) return wrongType;
@@ -135,13 +135,13 @@ export const hasMembers: Execute = (keyspace, operation) => {
 };
 
 /** Returns the number of members removed. */
-export const removeMembers: Execute = (keyspace, operation) => {
+export const removeMembers: Execute<"removeMembers"> = (keyspace, operation) => {
   const { keys, values, flags } = operation;
   const found = collectionOf(keyspace, keys[0]!, flags);
   if (found === undefined) return wrongType;
   if (keyspace.isLarge) {
     if (values.length > touchedMax) return tooMany;
-    const remove = (fragment: Key, names: readonly Span[]): Result =>
+    const remove = (fragment: Key, names: readonly Span[]): number | Failure =>
       removeMembers(keyspace, { ...operation, keys: [fragment], values: names });
     const large = Large.of(keyspace, keys[0]!, flags, found);
     if (flags === Type.sortedSet) large.removeRanks(values);

@@ -6,7 +6,7 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import type { Operation } from "../../keyspace/operation.ts";
 import { countOf, PackedCursor, tooMany } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../results/result.ts";
+import { type Failure, wrongType } from "../../results/result.ts";
 import { storeCollection } from "./collections.ts";
 import {
   type Aggregate,
@@ -25,10 +25,11 @@ export const aggregateFlag = 4;
 const probeRatio = 8;
 
 /** Returns the packed members of the result. */
-export const combineSets: Execute = (keyspace, operation) => combinedOf(keyspace, operation, operation.keys);
+export const combineSets: Execute<"combineSets"> = (keyspace, operation) =>
+  combinedOf(keyspace, operation, operation.keys);
 
 /** Like {@link combineSets}, but overwrites the first key with the result. Returns its member count. */
-export const storeCombined: Execute = (keyspace, operation) => {
+export const storeCombined: Execute<"storeCombined"> = (keyspace, operation) => {
   const result = combinedOf(keyspace, operation, operation.keys.slice(1));
   return result instanceof Span
     ? storeMembers(keyspace, operation.keys[0]!, typeOf(operation), result)
@@ -111,7 +112,7 @@ function probe(large: Large, type: number, wanted: Span): Span {
 }
 
 /** Replaces the key's value with these members, and returns their count. */
-export function storeMembers(keyspace: Keyspace, key: Key, type: Type, members: Span): Result {
+export function storeMembers(keyspace: Keyspace, key: Key, type: Type, members: Span): number | Failure {
   if (members.length === 0) {
     keyspace.delete(key);
     return 0;

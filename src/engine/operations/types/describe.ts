@@ -1,12 +1,13 @@
 /** Looks at an entry without counting a hit, protecting it from eviction or extending its idle timeout. */
 import { Flag, Type } from "../../../storage/extension.ts";
-import { type Span, spanOf } from "../../../storage/span.ts";
+import { spanOf } from "../../../storage/span.ts";
 import { At } from "../../arguments/fields.ts";
 import type { Entry } from "../../keyspace/entry.ts";
 import { ttlMsAt } from "../../keyspace/expiry.ts";
 import { headUnder } from "../../keyspace/fragments.ts";
 import { noBytes } from "../../keyspace/limits.ts";
 import type { Failure } from "../../results/result.ts";
+import { describeTuple } from "../../results/tuples.ts";
 import type { Execute } from "./strings.ts";
 
 /** Bits, so that a request can select several; the numbers are on the wire. Ordinary reads find only fresh entries. */
@@ -17,23 +18,10 @@ export function stateOf({ flags, isStale }: Entry): number {
   return isStale ? State.stale : State.fresh;
 }
 
-/**
- * `sizeBytes` is uncompressed, and `start` is empty for a collection. `ttlMs` is 0 without expiry; a stale entry is kept for that long.
- * `state` is present if the request selected states.
- */
-export type Description = readonly [
-  type: number,
-  sizeBytes: number,
-  ttlMs: number,
-  tags: readonly Span[],
-  start: Span,
-  ...state: readonly number[],
-];
-
 const damaged: Failure = { failure: "The value is damaged: it cannot be decompressed." };
 
-/** Returns a {@link Description} or null. */
-export const describe: Execute = (keyspace, { keys, numbers }) => {
+/** Returns null if the entry is missing, or in none of the selected states. */
+export const describe: Execute<"describe"> = (keyspace, { keys, numbers }) => {
   const valueBytes = numbers[At.describe.valueBytes]!;
   const states = numbers[At.describe.states];
   const entry = keyspace.peekAny(keys[0]!);
@@ -41,14 +29,14 @@ export const describe: Execute = (keyspace, { keys, numbers }) => {
   const { plainBytes, tags } = entry.extension;
   const start = startOf(entry, entry.type === Type.string ? valueBytes : 0);
   if (start === undefined) return damaged;
-  const description = [
-    entry.type,
-    headUnder(keyspace.store, keys[0]!)?.sizeBytes ?? (plainBytes || entry.storedBytes),
-    ttlMsAt(entry.isStale ? entry.endsAtMs : entry.expiresAtMs, keyspace.nowMs),
-    tags.map((tag) => spanOf(tag)),
-    spanOf(start),
-  ] satisfies Description;
-  return states === undefined ? description : [...description, stateOf(entry)];
+  return describeTuple.encode({
+    type: entry.type,
+    sizeBytes: headUnder(keyspace.store, keys[0]!)?.sizeBytes ?? (plainBytes || entry.storedBytes),
+    ttlMs: ttlMsAt(entry.isStale ? entry.endsAtMs : entry.expiresAtMs, keyspace.nowMs),
+    tags: tags.map((tag) => spanOf(tag)),
+    start: spanOf(start),
+    state: states === undefined ? undefined : stateOf(entry),
+  });
 };
 
 /** Undefined if decompression fails. */

@@ -38,7 +38,7 @@ const isBusy: Failure = { failure: "BUSYKEY Target key name already exists." };
 export const restoredMembersMax = 65_536;
 
 /** Returns the payload, or null if the key is missing. */
-export const dump: Execute = (keyspace, { keys }) => {
+export const dump: Execute<"dump"> = (keyspace, { keys }) => {
   const found = keyspace.read(keys[0]!);
   if (found === null) return null;
   // The expiry of the key isn't part of its value.
@@ -55,7 +55,7 @@ export const dump: Execute = (keyspace, { keys }) => {
 };
 
 /** Stores a payload from {@link dump}. Flags: {@link replaces}. Returns OK. */
-export const restore: Execute = (keyspace, { keys, values, numbers, flags }) => {
+export const restore: Execute<"restore"> = (keyspace, { keys, values, numbers, flags }) => {
   const [key] = keys as readonly [(typeof keys)[0]];
   if (flags !== replaces && keyspace.peek(key) !== undefined) return isBusy;
   const bytes = values[At.restore.payload]!.buffer;

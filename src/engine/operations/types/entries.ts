@@ -21,6 +21,7 @@ import { removedMs } from "../../keyspace/field-index/field-index.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
+import type { OperationOf, ResultOf } from "../../keyspace/operation.ts";
 import {
   type AtomicBatch,
   atomicBatchOf,
@@ -35,15 +36,17 @@ import {
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { hasSchema, schemaTagIn } from "../../keyspace/reserved-tags.ts";
 import { withKeyExpiry } from "../../keyspace/timed-hash.ts";
-import { ok, type Result } from "../../results/result.ts";
+import { ok } from "../../results/result.ts";
+import type { FindTuple, PutTuple, WriteTimes } from "../../results/tuples.ts";
+import { findTuple, putTuple, timesTuple } from "../../results/tuples.ts";
 import { storeCollection } from "./collections.ts";
 import { Large } from "./large.ts";
-import { Basis, completeLoad, type Token } from "./load-completion.ts";
+import { Basis, completeLoad, notStored, notStoredOver, type Token } from "./load-completion.ts";
 import type { Execute } from "./strings.ts";
 
 /** Increases with every change of a key, even across data loss and failovers. */
 export interface Version {
-  /** The token epoch since which no acknowledged write was lost. See `Keyspace.tokenEpoch`. */
+  /** See `Keyspace.tokenEpoch`. */
   readonly tokenEpoch: number;
   readonly lsn: number;
   /** Whether the entry is stale. Becoming stale counts as a change of version. */
@@ -118,7 +121,7 @@ const givenLoaded = 8;
 const givenWithinSchema = 16;
 const conditions = PutFlag.ifAbsent | PutFlag.ifPresent | PutFlag.ifVersion | PutFlag.ifValue;
 
-export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operation {
+export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): OperationOf<"put"> {
   const { expiry = 0, staleMs = 0, idleMs = 0, plainBytes = 0, flags = 0, tags = [] } = put;
   const [tokenEpoch, lsn] =
     put.token !== undefined
@@ -193,19 +196,20 @@ export interface PutResult extends Version {
   readonly isContended?: boolean;
 }
 
-/**
- * Decodes the result of {@link put}: whether the value was stored, and the key's version afterwards (zeros if
- * it is missing).
- */
-export function storedOf(result: Result): PutResult {
-  const [stored, tokenEpoch, lsn, isContended] = result as readonly [number, number, number, number?];
+/** Decodes the result of {@link put}. */
+export function storedOf(result: PutTuple): PutResult {
+  const { isStored, tokenEpoch, lsn, isContended } = putTuple.decode(result);
   return isContended === 1
-    ? { stored: stored === 1, tokenEpoch, lsn, isContended: true }
-    : { stored: stored === 1, tokenEpoch, lsn };
+    ? { stored: isStored === 1, tokenEpoch, lsn, isContended: true }
+    : { stored: isStored === 1, tokenEpoch, lsn };
+}
+
+function storedResultOf({ tokenEpoch, version: lsn }: Keyspace): PutTuple {
+  return putTuple.encode({ isStored: 1, tokenEpoch, lsn });
 }
 
 /** Executes an operation built by {@link putOf}. See {@link Put} for the options. */
-export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
+export const put: Execute<"put"> = (keyspace, { keys, values, numbers, flags }) => {
   const key = keys[0]!;
   const value = values[At.put.value]!;
   const expected = (flags & PutFlag.ifValue) === 0 ? undefined : values[At.put.expected]!;
@@ -223,7 +227,7 @@ export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
   if (plainBytes > valueSizeBytesMax) return { failure: "ERR the value is too large" };
   if ((flags & PutFlag.ofToken) !== 0) {
     const basis = ((given >> basisShift) & basisMask) as Basis;
-    const found = foundResult(value, given & givenFlags, plainBytes, basis === Basis.stale, tags);
+    const found = loadedValueOf(value, given & givenFlags, plainBytes, basis === Basis.stale, tags);
     const isNothing = (given & Flag.nothing) !== 0;
     const unconditional = { code: Code.put, keys, values, numbers, flags: flags & ~PutFlag.ofToken };
     const token = { ownershipEpoch: tokenEpoch, id: lsn };
@@ -241,7 +245,7 @@ export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
     const before =
       condition === PutFlag.ifVersion ? keyspace.find(key) : entryFor(keyspace, key, given, tags);
     if (!holds(before, flags, expected, lsn + keyspace.carriedLsns(tokenEpoch)))
-      return [0, before === undefined ? 0 : keyspace.tokenEpoch, before?.writtenAt ?? 0];
+      return before === undefined ? notStored : notStoredOver(keyspace, before.writtenAt);
   }
   const endsAtMs = expiryAt(expiry, keyspace.nowMs);
   const extension = {
@@ -254,13 +258,7 @@ export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
   };
   if (isLarge(given)) return tooLarge;
   if ((given & Flag.collection) !== 0 && !isTimed(given) && idleMs + staleMs + tags.length === 0) {
-    return (
-      storeCollection(keyspace, key, typeOf(given), value, endsAtMs) ?? [
-        1,
-        keyspace.tokenEpoch,
-        keyspace.version,
-      ]
-    );
+    return storeCollection(keyspace, key, typeOf(given), value, endsAtMs) ?? storedResultOf(keyspace);
   }
   store(
     keyspace,
@@ -271,7 +269,7 @@ export const put: Execute = (keyspace, { keys, values, numbers, flags }) => {
     extension,
     (flags & PutFlag.dated) !== 0,
   );
-  return [1, keyspace.tokenEpoch, keyspace.version];
+  return storedResultOf(keyspace);
 };
 
 /** The entry that a condition on the key's existence or value refers to. */
@@ -330,7 +328,7 @@ function store(
 }
 
 /** Unlike {@link put}, which starts them anew, it keeps the entry's age and its idle deadline. */
-export const putRecord: Execute = (keyspace, { keys, values, numbers }) => {
+export const putRecord: Execute<"putRecord"> = (keyspace, { keys, values, numbers }) => {
   const shifted = (atMs: number): number => atMs && atMs + numbers[At.putRecord.shiftMs]!;
   const flags = numbers[At.putRecord.recordFlags]!;
   const record = values[At.putRecord.record]!.buffer;
@@ -347,17 +345,19 @@ export const putRecord: Execute = (keyspace, { keys, values, numbers }) => {
 };
 
 /** Ends its atomic batch unless the entry still has that version. */
-export function guardOf(key: Uint8Array, { tokenEpoch, lsn }: Version): Operation {
+export function guardOf(key: Uint8Array, { tokenEpoch, lsn }: Version): OperationOf<"guard"> {
   return operation(Code.guard, [key], { versions: [lsn, tokenEpoch] });
 }
 
 /** Removes the entry if it still has that version. Its result says whether it did: see {@link wasRemoved}. */
-export function removalOf(key: Uint8Array, version: Version): AtomicBatch {
+export function removalOf(key: Uint8Array, version: Version): AtomicBatch<RemovalResults> {
   return atomicBatchOf([guardOf(key, version), ofKey(Code.delete, key)]);
 }
 
-export function wasRemoved(result: Result): boolean {
-  return (result as readonly Result[])[1] === 1;
+type RemovalResults = readonly [guard: ResultOf<"guard">, removed: ResultOf<"delete">];
+
+export function wasRemoved([, removed]: RemovalResults): boolean {
+  return removed === 1;
 }
 
 /** An entry and its metadata, as returned by {@link find}. */
@@ -388,8 +388,8 @@ export interface Found {
   readonly place?: number | undefined;
   /** Follows `place` in a result that a node's thread passes to its application: see `library/thread/application/validity-table.ts`. */
   readonly stamp?: readonly number[] | undefined;
-  /** Those of an unsaved entry, unless it is read for a near cache. */
-  readonly times?: readonly [writtenUs: number, deletedUs: number] | undefined;
+  /** Present for an unsaved entry, unless it is read for a near cache. */
+  readonly times?: WriteTimes | undefined;
 }
 
 /** Whether the entry is a cached miss. */
@@ -409,11 +409,11 @@ export function isExistenceCheck(request: Request): boolean {
  * Returns the entry with all its metadata, or null. Includes stale and negative entries. {@link foundOf}
  * decodes the result.
  */
-export const find: Execute = (keyspace, { keys, flags }) => {
+export const find: Execute<"find"> = (keyspace, { keys, flags }) => {
   const entry = lookUp(keyspace, keys[0]!, flags);
   if (entry === undefined) return null;
-  if ((flags & FindFlag.withoutValue) !== 0) return resultOf(keyspace, entry, -1, noBytes);
-  return resultOf(keyspace, isLarge(entry.flags) ? asSingleEntry(keyspace, keys[0]!, entry) : entry);
+  if ((flags & FindFlag.withoutValue) !== 0) return findResultOf(keyspace, entry, -1, noBytes);
+  return findResultOf(keyspace, isLarge(entry.flags) ? asSingleEntry(keyspace, keys[0]!, entry) : entry);
 };
 
 function lookUp(keyspace: Keyspace, key: Key, flags: number): Entry | undefined {
@@ -443,89 +443,106 @@ function asSingleEntry(keyspace: Keyspace, key: Operation["keys"][0], head: Entr
  * Like {@link find}, for a reader that will keep the result in its near cache. Returns null for stale and
  * negative entries, unless a {@link FindFlag} asks for them. A stale entry may not be cached.
  */
-export const nearFind: Execute = (keyspace, { keys, numbers, flags }) => {
+export const nearFind: Execute<"nearFind"> = (keyspace, { keys, numbers, flags }) => {
   const entry = lookUp(keyspace, keys[0]!, flags);
   if (entry === undefined || (isNegative(entry) && (flags & FindFlag.withNegative) === 0)) return null;
-  if (entry.isStale) return (flags & FindFlag.withStale) === 0 ? null : resultOf(keyspace, entry);
+  if (entry.isStale) return (flags & FindFlag.withStale) === 0 ? null : findResultOf(keyspace, entry);
   const value = (flags & FindFlag.withoutValue) === 0 ? entry.stored : noBytes;
-  return resultOf(keyspace, entry, keyspace.readers?.register(numbers[At.nearFind.reader]!, keys[0]!), value);
+  return findResultOf(
+    keyspace,
+    entry,
+    keyspace.readers?.register(numbers[At.nearFind.reader]!, keys[0]!),
+    value,
+  );
 };
 
 /** For `place`, see {@link Found}; -1 means that the entry may not be cached. */
-export function resultOf(
+export function findResultOf(
   keyspace: Keyspace,
   entry: Entry,
   place = -1,
   value: Uint8Array = entry.stored,
-): Result {
+): FindTuple {
   const { extension, endsAtMs, expiresAtMs, writtenAt, isStale } = entry;
-  const { storedAtMs, staleMs, idleMs, plainBytes, tags, writtenUs, deletedUs } = extension;
-  return [
-    spanOf(value),
-    (entry.flags & (givenFlags | Flag.exempt)) >>> 0,
+  const { storedAtMs, staleMs, idleMs, plainBytes, tags, writtenUs } = extension;
+  return findTuple.encode({
+    value: spanOf(value),
+    flags: (entry.flags & (givenFlags | Flag.exempt)) >>> 0,
     // A stale entry of a backed cache is saved under the version of its write.
-    (isStale && extension.writtenTokenEpoch) || keyspace.tokenEpoch,
-    writtenAt,
-    isStale ? 1 : 0,
-    isStale && endsAtMs === 0 ? staleMs : ttlMsAt(isStale ? endsAtMs : expiresAtMs, keyspace.nowMs),
-    storedAtMs === 0 ? -1 : Math.max(Math.floor(keyspace.nowMs) - storedAtMs, 0),
+    tokenEpoch: (isStale && extension.writtenTokenEpoch) || keyspace.tokenEpoch,
+    lsn: writtenAt,
+    isStale: isStale ? 1 : 0,
+    ttlMs: isStale && endsAtMs === 0 ? staleMs : ttlMsAt(isStale ? endsAtMs : expiresAtMs, keyspace.nowMs),
+    ageMs: storedAtMs === 0 ? -1 : Math.max(Math.floor(keyspace.nowMs) - storedAtMs, 0),
     plainBytes,
-    tags.map((tag) => new Span().of(tag)),
-    ttlMsAt(idleMs === 0 ? expiresAtMs : extension.endsAtMs, keyspace.nowMs),
+    tags: tags.map((tag) => new Span().of(tag)),
+    lifeMs: ttlMsAt(idleMs === 0 ? expiresAtMs : extension.endsAtMs, keyspace.nowMs),
     idleMs,
     staleMs,
-    ...(place >= 0 ? [place] : writtenUs === 0 ? [] : [null, null, [writtenUs, deletedUs]]),
-  ];
+    place: place >= 0 ? place : undefined,
+    stamp: undefined,
+    times: place >= 0 || writtenUs === 0 ? undefined : timesTuple.encode(extension),
+  });
 }
 
-/** A result in the format of {@link find}, for a value that was just loaded. */
-function foundResult(
+/** A result in the format of {@link find}, for a value that was just loaded. It has neither a version nor an expiry. */
+function loadedValueOf(
   value: Span,
   flags: number,
   plainBytes: number,
   isStale: boolean,
   tags: readonly Span[],
-): Result {
-  return [value, flags, 0, 0, isStale ? 1 : 0, 0, 0, plainBytes, tags, 0, 0, 0];
+): FindTuple {
+  return findTuple.encode({
+    value,
+    flags,
+    tokenEpoch: 0,
+    lsn: 0,
+    isStale: isStale ? 1 : 0,
+    ttlMs: 0,
+    ageMs: 0,
+    plainBytes,
+    tags,
+    lifeMs: 0,
+    idleMs: 0,
+    staleMs: 0,
+  });
 }
 
 /** Decodes the result of {@link find}. The bytes are valid only as long as the result's. */
-export function foundOf(result: Result): Found | undefined {
+export function foundOf(result: FindTuple | null): Found | undefined {
   if (result === null) return undefined;
-  const fields = result as FoundResult;
-  const [value, flags, tokenEpoch, lsn, isStale, ttlMs, ageMs, plainBytes, tags, lifeMs, idleMs, staleMs] =
-    fields;
-  const options = optionsOfFlags(flags);
+  const fields = findTuple.decode(result);
+  const { flags, isExempt, isCounter } = optionsOfFlags(fields.flags);
+  const isStale = fields.isStale === 1;
   return {
-    value: value.buffer,
-    flags: options.flags,
-    isExempt: options.isExempt,
-    isCounter: options.isCounter,
-    version: { tokenEpoch, lsn, isStale: isStale === 1 },
-    isStale: isStale === 1,
-    ttlMs,
-    ageMs: ageMs < 0 ? undefined : ageMs,
-    plainBytes,
-    tags: tags.map(({ buffer }) => buffer),
-    lifeMs,
-    idleMs,
-    staleMs,
-    place: fields[placeIndex] ?? undefined,
-    stamp: fields[13] ?? undefined,
-    times: fields[14],
+    value: fields.value.buffer,
+    flags,
+    isExempt,
+    isCounter,
+    version: { tokenEpoch: fields.tokenEpoch, lsn: fields.lsn, isStale },
+    isStale,
+    ttlMs: fields.ttlMs,
+    ageMs: fields.ageMs < 0 ? undefined : fields.ageMs,
+    plainBytes: fields.plainBytes,
+    tags: fields.tags.map(({ buffer }) => buffer),
+    lifeMs: fields.lifeMs,
+    idleMs: fields.idleMs,
+    staleMs: fields.staleMs,
+    place: fields.place ?? undefined,
+    stamp: fields.stamp ?? undefined,
+    times: fields.times && timesTuple.decode(fields.times),
   };
 }
 
-const placeIndex = 12;
-type Seven = readonly [number, number, number, number, number, number, number];
-type Optional = readonly [place?: number | null, stamp?: number[] | null, times?: [number, number]];
-type FoundResult = readonly [Span, ...Seven, readonly Span[], number, number, number, ...Optional];
-
-/** Adds {@link Found.stamp} to a result of {@link find} that has a `place`, unless `stampOf` returns undefined. */
-export function withStamp(result: Result, stampOf: (place: number) => readonly number[] | undefined): Result {
-  const place = Array.isArray(result) ? result[placeIndex] : undefined;
-  const stamp = typeof place === "number" ? stampOf(place) : undefined;
-  return stamp === undefined ? result : [...(result as readonly Result[]), stamp];
+/** Adds {@link Found.stamp} to a result that has a `place`, unless `stampOf` returns undefined. */
+export function withStamp(
+  result: FindTuple,
+  stampOf: (place: number) => readonly number[] | undefined,
+): FindTuple {
+  const fields = findTuple.decode(result);
+  const stamp = typeof fields.place === "number" ? stampOf(fields.place) : undefined;
+  return stamp === undefined ? result : findTuple.encode({ ...fields, stamp });
 }
 
 /** A copy that outlives the result. */
@@ -537,7 +554,7 @@ export function copyOfFound(found: Found): Found {
  * Expires the entry now. It stays as stale if it has a stale period, and is removed otherwise. Returns 1 if
  * it existed, else 0.
  */
-export const outdate: Execute = (keyspace, { keys }) => {
+export const outdate: Execute<"outdate"> = (keyspace, { keys }) => {
   const entry = keyspace.peek(keys[0]!);
   keyspace.loads.removed(nameOf(keys[0]!));
   if (entry !== undefined) {

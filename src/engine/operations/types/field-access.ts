@@ -5,6 +5,7 @@ import { At } from "../../arguments/fields.ts";
 import { expiryAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
+import type { ResultOf } from "../../keyspace/operation.ts";
 import { Code, operation } from "../../keyspace/operation.ts";
 import { answerBytesMax, tooMany } from "../../keyspace/packed.ts";
 import { Savepoint } from "../../keyspace/rollback.ts";
@@ -18,11 +19,11 @@ import type { Execute } from "./strings.ts";
 export const FieldFlag = { ifNone: 1, ifAll: 2, keepExpiry: 4 } as const;
 
 /** Removes the fields and returns the value of each, or null. */
-export const hashGetDelete: Execute = (keyspace, { keys, values }) =>
+export const hashGetDelete: Execute<"hashGetDelete"> = (keyspace, { keys, values }) =>
   getThen(keyspace, keys[0]!, values, true, (found) => remove(keyspace, keys[0]!, found));
 
 /** Flags: 0 or {@link persists}. Returns the value of each field, or null. */
-export const hashGetExpire: Execute = (keyspace, { keys, values, numbers, flags }) => {
+export const hashGetExpire: Execute<"hashGetExpire"> = (keyspace, { keys, values, numbers, flags }) => {
   const expiry = numbers[At.hashGetExpire.expiry]!;
   const isRemoved = flags !== persists && isInPast(keyspace, expiry);
   return getThen(keyspace, keys[0]!, values, isRemoved, (found) =>
@@ -31,7 +32,7 @@ export const hashGetExpire: Execute = (keyspace, { keys, values, numbers, flags 
 };
 
 /** Flags: {@link FieldFlag}. Returns 1, or 0 if the condition isn't met. */
-export const hashSetExpire: Execute = (keyspace, { keys, values, numbers, flags }) => {
+export const hashSetExpire: Execute<"hashSetExpire"> = (keyspace, { keys, values, numbers, flags }) => {
   const [key, expiry] = [keys[0]!, numbers[At.hashSetExpire.expiry]!];
   const fields = values.filter((_, i) => i % 2 === 0);
   if ((flags & (FieldFlag.ifNone | FieldFlag.ifAll)) !== 0) {
@@ -40,7 +41,7 @@ export const hashSetExpire: Execute = (keyspace, { keys, values, numbers, flags 
       operation(Code.hasMembers, [key], { flags: Type.hash, names: fields }),
     );
     if (isFailure(found)) return found;
-    if (!meetsCondition(found as number[], flags)) return 0;
+    if (!meetsCondition(found, flags)) return 0;
   }
   // A hash can be too large for field TTLs once the fields are set.
   const savepoint = new Savepoint(keyspace);
@@ -72,7 +73,7 @@ function getThen(
   fields: readonly Span[],
   isRemoved: boolean,
   change: (found: readonly Span[]) => Result,
-): Result {
+): ResultOf<"hashGetEach"> {
   const names = new Names(fields, keyspace.store.seed);
   const firsts = fields.map((_, i) => i).filter((i) => names.last[i]! >= 0);
   const read = hashGetEach(
@@ -81,7 +82,7 @@ function getThen(
   );
   if (isFailure(read)) return read;
   const once: (Span | null)[] = fields.map(() => null);
-  for (const [i, value] of (read as (Span | null)[]).entries()) once[firsts[i]!] = value;
+  for (const [i, value] of read.entries()) once[firsts[i]!] = value;
   const each = isRemoved ? once : names.eachOf(once);
   if (each.reduce((sum, value) => sum + (value?.length ?? 0), 0) > answerBytesMax) return tooMany;
   const values = detached(each);

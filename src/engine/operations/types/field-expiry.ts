@@ -8,9 +8,13 @@ import { removedMs } from "../../keyspace/field-index/field-index.ts";
 import { fragmentation } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
+import type { Operation } from "../../keyspace/operation.ts";
+import { Code, operation } from "../../keyspace/operation.ts";
 import { PackedCursor, storedBytesMax, storeRefusal, tooLarge } from "../../keyspace/packed.ts";
 import { fieldsOf, TimedEntry, TimedHash } from "../../keyspace/timed-hash.ts";
 import { type Failure, wrongType } from "../../results/result.ts";
+import type { NearestTuple } from "../../results/tuples.ts";
+import { nearestTuple } from "../../results/tuples.ts";
 import { asTime, ExpireFlag } from "./keys.ts";
 import { Large, readEach, touchedMax, wholeOf } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -35,14 +39,14 @@ const nothing = new Span();
  * Returns, per field, -2 if it is missing, 0 if a condition wasn't met, 1 if the expiry was set, or 2 if it
  * expired immediately. With {@link persists}: -2 if it is missing, -1 if it had no expiry, else 1.
  */
-export const hashExpire: Execute = (keyspace, operation) => {
+export const hashExpire: Execute<"hashExpire"> = (keyspace, operation) => {
   const { keys, values, numbers, flags } = operation;
   const value = keyspace.read(keys[0]!);
   if (value === null) return values.map(() => noField);
   if (keyspace.type !== Type.hash) return wrongType;
   // A hash with field expiry is always a single entry, so a large hash has no expiry to remove.
   if (keyspace.isLarge && flags === persists && values.length <= touchedMax) {
-    return readEach(Large.of(keyspace, keys[0]!, Type.hash, value), hashExpiry, operation);
+    return readEach(Large.of(keyspace, keys[0]!, Type.hash, value), fieldExpiries, operation);
   }
   const found = wholeOf(keyspace, keys[0]!, Type.hash, value, storedBytesMax);
   if (!(found instanceof Span)) return tooLarge;
@@ -86,14 +90,16 @@ function resultCodeOf(before: number | undefined, expiresAtMs: number, flags: nu
  * Returns, per field, -2 if it is missing, -1 if it has no expiry, else its TTL in milliseconds or, with
  * `asTime`, its expiry time.
  */
-export const hashExpiry: Execute = (keyspace, operation) => {
+export const hashExpiry: Execute<"hashExpiry"> = (keyspace, operation) =>
+  (operation.flags === nearest ? nearestExpiries : fieldExpiries)(keyspace, operation);
+
+function fieldExpiries(keyspace: Keyspace, operation: Operation): readonly number[] | Failure {
   const { keys, values, flags } = operation;
-  if (flags === nearest) return nearestExpiries(keyspace, operation);
   const found = keyspace.read(keys[0]!);
   if (found === null) return values.map(() => noField);
   if (keyspace.type !== Type.hash) return wrongType;
   if (keyspace.isLarge)
-    return readEach(Large.of(keyspace, keys[0]!, Type.hash, found), hashExpiry, operation);
+    return readEach(Large.of(keyspace, keys[0]!, Type.hash, found), fieldExpiries, operation);
   const names = new Names(values, keyspace.store.seed);
   const expiries = expiriesOf(
     new Fields(keyspace.isTimed ? new TimedEntry(keyspace, keys[0]!).with(values) : found, keyspace),
@@ -105,18 +111,34 @@ export const hashExpiry: Execute = (keyspace, operation) => {
     if (expiresAtMs === 0) return noExpiry;
     return flags === asTime ? expiresAtMs : ttlMsAt(expiresAtMs, keyspace.nowMs);
   });
-};
+}
 
-/** Returns the milliseconds since a field last expired, and until the next one does; each is -1 if there is none. */
-const nearestExpiries: Execute = (keyspace, { keys }) => {
+function nearestExpiries(keyspace: Keyspace, { keys }: Operation): NearestTuple {
   const { access } = keyspace.store;
   const ref = access.find(keyspace.hash(keys[0]!), keys[0]!, keyspace.nowMs);
-  if (ref === 0 || !isTimed(access.flagsOf(ref))) return [noExpiry, noExpiry];
+  if (ref === 0 || !isTimed(access.flagsOf(ref)))
+    return nearestTuple.encode({ agoMs: noExpiry, leftMs: noExpiry });
   const { expiredMs, nextMs } = new TimedEntry(keyspace, keys[0]!).index.recount(keyspace.nowMs);
   const agoMs = expiredMs === removedMs ? Number.POSITIVE_INFINITY : Math.floor(keyspace.nowMs - expiredMs);
   const leftMs = Math.ceil(nextMs - keyspace.nowMs);
-  return [agoMs, leftMs].map((ms) => (Number.isFinite(ms) ? ms : noExpiry));
-};
+  const finite = (ms: number): number => (Number.isFinite(ms) ? ms : noExpiry);
+  return nearestTuple.encode({ agoMs: finite(agoMs), leftMs: finite(leftMs) });
+}
+
+export function fieldExpiriesOf(
+  key: Uint8Array,
+  fields: readonly Buffer[],
+  flags: number,
+): Operation<readonly number[] | Failure> {
+  return operation(Code.hashExpiry, [key], { flags, fields }) as Operation<readonly number[] | Failure>;
+}
+
+/** Asks when the hash last lost a field through expiry, and when it next does. */
+export function nearestExpiriesOf(key: Uint8Array): Operation<NearestTuple | Failure> {
+  return operation(Code.hashExpiry, [key], { flags: nearest, fields: [] }) as Operation<
+    NearestTuple | Failure
+  >;
+}
 
 /** Each field's expiry, by name index. */
 function expiriesOf(fields: Fields, names: Names): (number | undefined)[] {

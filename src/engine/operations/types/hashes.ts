@@ -6,7 +6,7 @@ import { At } from "../../arguments/fields.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import { answerBytesMax, Edit, PackedCursor, tooMany } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../results/result.ts";
+import { type Failure, wrongType } from "../../results/result.ts";
 import { change, collectionOf, collectionWith } from "./collections.ts";
 import { addDecimals, decimalBytesMax } from "./decimal.ts";
 import { type SetOptions, setTimed } from "./field-expiry.ts";
@@ -19,7 +19,7 @@ export const onlyIfNewField = 1;
 const edit = new Edit();
 
 /** Returns the number of new fields. */
-export const hashSet: Execute = (keyspace, { keys, values, flags }) =>
+export const hashSet: Execute<"hashSet"> = (keyspace, { keys, values, flags }) =>
   setFields(keyspace, keys[0]!, values, { onlyIfNew: flags === onlyIfNewField, keepsExpiry: false });
 
 export function setFields(
@@ -72,11 +72,11 @@ function setOne(keyspace: Keyspace, key: Key, found: Span, field: Span, value: S
 }
 
 /** Returns the field's value, or null. */
-export const hashGet: Execute = (keyspace, { keys, values }) =>
+export const hashGet: Execute<"hashGet"> = (keyspace, { keys, values }) =>
   fieldOf(keyspace, keys[0]!, values[At.hashGet.field]!);
 
 /** Returns the length of the field's value in bytes, or null. */
-export const hashLength: Execute = (keyspace, { keys, values }) => {
+export const hashLength: Execute<"hashLength"> = (keyspace, { keys, values }) => {
   const value = fieldOf(keyspace, keys[0]!, values[At.hashLength.field]!);
   return value instanceof Span ? value.length : value;
 };
@@ -90,14 +90,14 @@ function fieldOf(keyspace: Keyspace, key: Key, field: Span): Span | Failure | nu
 }
 
 /** Returns the value of each field, or null. */
-export const hashGetEach: Execute = (keyspace, operation) => {
+export const hashGetEach: Execute<"hashGetEach"> = (keyspace, operation) => {
   const { keys, values } = operation;
   const found = collectionOf(keyspace, keys[0]!, Type.hash, values);
   if (found === undefined) return wrongType;
   if (keyspace.isLarge)
     return readEach(Large.of(keyspace, keys[0]!, Type.hash, found), hashGetEach, operation);
   const fields = new Names(values, keyspace.store.seed);
-  const results: Result[] = values.map(() => null);
+  const results: (Span | null)[] = values.map(() => null);
   const all = new PackedCursor(Type.hash, found);
   for (let left = fields.count; left > 0; left--) {
     const i = fields.next(all);
@@ -111,7 +111,7 @@ export const hashGetEach: Execute = (keyspace, operation) => {
 };
 
 /** `delta` is a decimal integer. Returns the sum. */
-export const hashAdd: Execute = (keyspace, { keys, values }) => {
+export const hashAdd: Execute<"hashAdd"> = (keyspace, { keys, values }) => {
   const field = values[At.hashAdd.field]!;
   const delta = values[At.hashAdd.delta]!;
   const value = fieldOf(keyspace, keys[0]!, field);
@@ -125,7 +125,7 @@ export const hashAdd: Execute = (keyspace, { keys, values }) => {
 };
 
 /** Like {@link hashAdd}, for floating-point numbers. Returns the sum as a string. */
-export const hashAddFloat: Execute = (keyspace, { keys, values }) => {
+export const hashAddFloat: Execute<"hashAddFloat"> = (keyspace, { keys, values }) => {
   const field = values[At.hashAddFloat.field]!;
   const delta = values[At.hashAddFloat.delta]!;
   const value = fieldOf(keyspace, keys[0]!, field);

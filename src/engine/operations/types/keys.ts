@@ -15,7 +15,9 @@ import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { sharedWindowId, windowGraceMs } from "../../keyspace/removal-windows.ts";
 import { isUnrestorable, unrestorableTagBytes } from "../../keyspace/reserved-tags.ts";
 import { Compensated, compensate } from "../../keyspace/rollback.ts";
-import { ok, type Result } from "../../results/result.ts";
+import type { Failure } from "../../results/result.ts";
+import { ok } from "../../results/result.ts";
+import { inspectTuple, scanTuple } from "../../results/tuples.ts";
 import { stateOf } from "./describe.ts";
 import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -44,10 +46,10 @@ const fragmentBytes = 50;
 /** The {@link globWork} budget, about a millisecond. */
 const workMax = 1_000_000;
 
-const noSuchKey: Result = { failure: "ERR no such key" };
+const noSuchKey: Failure = { failure: "ERR no such key" };
 
 /** Returns the number of keys that existed. A deadline above 0 extends the shared window. */
-export const remove: Execute = (keyspace, { keys, numbers }) => {
+export const remove: Execute<"delete"> = (keyspace, { keys, numbers }) => {
   const deadlineMs = numbers[At.delete.deadlineMs] ?? 0;
   if (deadlineMs > 0) keyspace.host?.windows?.open(sharedWindowId, deadlineMs + windowGraceMs, []);
   let count = 0;
@@ -56,14 +58,14 @@ export const remove: Execute = (keyspace, { keys, numbers }) => {
 };
 
 /** Returns the number of keys that exist. A repeated key counts each time. */
-export const exists: Execute = (keyspace, { keys }) => {
+export const exists: Execute<"exists"> = (keyspace, { keys }) => {
   let count = 0;
   for (const key of keys) if (keyspace.lookUp(key)) count++;
   return count;
 };
 
 /** An expiry of 0 removes it. Flags: {@link ExpireFlag}. Returns 1 if it was applied, else 0. */
-export const expire: Execute = (keyspace, { keys, numbers, flags }) => {
+export const expire: Execute<"expire"> = (keyspace, { keys, numbers, flags }) => {
   const entry = keyspace.peek(keys[0]!);
   if (entry === undefined) return 0;
   const expiresAtMs = expiryAt(numbers[At.expire.expiry]!, keyspace.nowMs);
@@ -81,7 +83,7 @@ export const expire: Execute = (keyspace, { keys, numbers, flags }) => {
  * Returns -2 if the key is missing, -1 if it has no expiry, else its TTL in milliseconds or, with
  * {@link asTime}, its expiry time in milliseconds since 1970.
  */
-export const expiry: Execute = (keyspace, { keys, flags }) => {
+export const expiry: Execute<"expiry"> = (keyspace, { keys, flags }) => {
   const entry = keyspace.peek(keys[0]!);
   if (entry === undefined) return -2;
   if (entry.expiresAtMs === 0) return -1;
@@ -89,7 +91,7 @@ export const expiry: Execute = (keyspace, { keys, flags }) => {
 };
 
 /** Keys: source, destination. Returns OK. With {@link onlyIfNew}, returns 1, or 0 if the destination exists. */
-export const rename: Execute = (keyspace, { keys, flags }) => {
+export const rename: Execute<"rename"> = (keyspace, { keys, flags }) => {
   const [from, to] = keys as [Key, Key];
   const entry = keyspace.peek(from);
   if (entry === undefined) return noSuchKey;
@@ -103,14 +105,14 @@ export const rename: Execute = (keyspace, { keys, flags }) => {
 };
 
 /** Keys: source, destination. Returns 1 if moved, or 0 if the source is missing or the destination exists. */
-export const move: Execute = (keyspace, operation) =>
+export const move: Execute<"move"> = (keyspace, operation) =>
   rename(keyspace, { ...operation, flags: onlyIfNew }) === 1 ? 1 : 0;
 
 /**
  * Keys: source, destination. Returns 1 if copied, or 0 if the source is missing or, without {@link replaces},
  * the destination exists.
  */
-export const copy: Execute = (keyspace, { keys, flags }) => {
+export const copy: Execute<"copy"> = (keyspace, { keys, flags }) => {
   const entry = keyspace.peek(keys[0]!);
   if (entry === undefined) return 0;
   if (flags !== replaces && keyspace.peek(keys[1]!) !== undefined) return 0;
@@ -124,29 +126,37 @@ export const copy: Execute = (keyspace, { keys, flags }) => {
 };
 
 /** MSETNX. Returns 1 if all were set, or 0, setting none, if any key exists. */
-export const setAll: Execute = (keyspace, { keys, values }) => {
+export const setAll: Execute<"setAll"> = (keyspace, { keys, values }) => {
   if (keys.some((key) => keyspace.peek(key) !== undefined)) return 0;
   for (const [i, key] of keys.entries()) keyspace.set(key, values[i]!, 0);
   return 1;
 };
 
 /** MSET. Returns OK. */
-export const setEach: Execute = (keyspace, { keys, values }) => {
+export const setEach: Execute<"setEach"> = (keyspace, { keys, values }) => {
   for (let i = 0; i < keys.length; i++) keyspace.set(keys[i]!, values[i]!, 0);
   return ok;
 };
 
 /**
  * Returns the versions that {@link guard} compares: for each key the LSN of the write that stored it (0 if
- * missing), then the epoch since which no write was lost.
+ * missing), then the token epoch.
  */
-export const version: Execute = (keyspace, { keys }) => [
+export const version: Execute<"version"> = (keyspace, { keys }) => [
   ...keys.map((key) => keyspace.peek(key)?.writtenAt ?? 0),
   keyspace.tokenEpoch,
 ];
 
+/** Decodes the result of {@link version}. */
+export function versionsOf(result: readonly number[]): {
+  readonly lsns: readonly number[];
+  readonly tokenEpoch: number;
+} {
+  return { lsns: result.slice(0, -1), tokenEpoch: result.at(-1)! };
+}
+
 /** As {@link version}, but it also notices a missing key that is created and deleted again. */
-export const watch: Execute = (keyspace, { keys }) => [
+export const watch: Execute<"watch"> = (keyspace, { keys }) => [
   ...keys.map((key) => watchedVersion(keyspace, key)),
   keyspace.tokenEpoch,
 ];
@@ -156,17 +166,17 @@ function watchedVersion(keyspace: Keyspace, key: Key): number {
 }
 
 /** Undoes the writes made under the batch's slot lock. Returns a {@link Compensated}. */
-export const rollback: Execute = (keyspace, { numbers }) =>
+export const rollback: Execute<"rollback"> = (keyspace, { numbers }) =>
   keyspace.undo === undefined
     ? Compensated.impossible
     : compensate(keyspace, keyspace.undo, numbers[At.rollback.keysPerPage]);
 
 /**
- * Compares each key's version and, optionally, the epoch since which no write was lost, because versions
- * restart after a loss. Returns 1 if all are unchanged. Otherwise it returns 0, and the rest of the batch is
+ * Compares each key's version and, optionally, the token epoch, because LSNs restart after a loss of
+ * data. Returns 1 if all are unchanged. Otherwise it returns 0, and the rest of the batch is
  * skipped.
  */
-export const guard: Execute = (keyspace, { keys, numbers: versions }) => {
+export const guard: Execute<"guard"> = (keyspace, { keys, numbers: versions }) => {
   const carried = keyspace.carriedLsns(versions[keys.length] ?? keyspace.tokenEpoch);
   const isSame = (key: Key, i: number): boolean =>
     versions[i]! + carried ===
@@ -174,33 +184,32 @@ export const guard: Execute = (keyspace, { keys, numbers: versions }) => {
   return (carried === 0 || keys.length > 0) && keys.every(isSame) ? 1 : 0;
 };
 
-/**
- * Returns null, or the value's size in bytes, its recent access frequency (0 to 3), the entry's memory in
- * bytes, and its `Type`.
- */
-export const inspect: Execute = (keyspace, { keys }) => {
+/** Returns the size and usage of the entry, or null. */
+export const inspect: Execute<"inspect"> = (keyspace, { keys }) => {
   const found = keyspace.store.inspect(keys[0]!.buffer, keyspace.nowMs);
   if (found === undefined) return null;
   const { valueBytes, frequency, recordBytes, type } = found;
   const head = headUnder(keyspace.store, keys[0]!);
-  if (head === undefined) return [valueBytes, frequency, recordBytes, type];
+  if (head === undefined)
+    return inspectTuple.encode({ valueBytes, frequency, memoryBytes: recordBytes, type });
   const membersBytes = head.sizeBytes + fragmentsOf(head) * fragmentBytes;
   // A sorted set stores its members twice: see `engine/keyspace/ranks.ts`.
   const times = type === Type.sortedSet ? 2 : 1;
-  return [head.sizeBytes, frequency, recordBytes + times * membersBytes, type];
+  const memoryBytes = recordBytes + times * membersBytes;
+  return inspectTuple.encode({ valueBytes: head.sizeBytes, frequency, memoryBytes, type });
 };
 
 /**
  * Returns the next cursor ({@link cursorEnd} at the end) and the keys without their database prefix. There
  * may be fewer than requested, because the pattern filters them and long keys or patterns end the page early.
  */
-export const scan: Execute = (keyspace, { numbers, values, flags }) => {
+export const scan: Execute<"scan"> = (keyspace, { numbers, values, flags }) => {
   const cursor = numbers[At.scan.cursor]!;
   const count = numbers[At.scan.count]!;
   const pattern = values[At.scan.pattern]!.buffer;
   const type = values[At.scan.type]?.buffer[0];
   const database = values[At.scan.database]?.buffer[0] ?? 0;
-  if (keyspace.store.sizeOf(database).keys === 0) return [cursorEnd, []];
+  if (keyspace.store.sizeOf(database).keys === 0) return scanTuple.encode({ cursor: cursorEnd, keys: [] });
   const states = values[At.scan.states]?.buffer[0];
   const mayHide =
     values.length > At.scan.hidesUnrestorable &&
@@ -234,9 +243,9 @@ export const scan: Execute = (keyspace, { numbers, values, flags }) => {
     next = keyspace.store.scan(next, Math.min(count, entriesMax), nowMs, visit, database, prefix);
     if (prefix !== undefined) break;
   }
-  return [next, found];
+  return scanTuple.encode({ cursor: next, keys: found });
 };
 
 /** Returns the database's entry count, including expired entries not yet removed. */
-export const size: Execute = (keyspace, { values }) =>
+export const size: Execute<"size"> = (keyspace, { values }) =>
   keyspace.store.count(values[At.size.database]?.buffer[0] ?? 0);

@@ -37,8 +37,7 @@ import {
   tooMany,
 } from "../../keyspace/packed.ts";
 import { Ranks } from "../../keyspace/ranks.ts";
-import { type Failure, isFailure, type Result } from "../../results/result.ts";
-import type { Execute } from "./strings.ts";
+import { type Failure, isFailure, type Result, succeeded } from "../../results/result.ts";
 
 /** Limits the total size of a collection's members. */
 const largeBytesMax = 256 * 1024 * 1024;
@@ -366,14 +365,18 @@ export function wholeOf(
 }
 
 /** Executes a read in each fragment that holds one of its names. Returns a result per name, in the original order. */
-export function readEach(large: Large, execute: Execute, operation: Operation): Result[] | Failure {
+export function readEach<R extends Result>(
+  large: Large,
+  execute: (keyspace: Keyspace, operation: Operation) => readonly R[] | Failure,
+  operation: Operation,
+): R[] | Failure {
   if (operation.values.length > touchedMax) return tooMany;
-  const results: Result[] = [];
+  const results: R[] = [];
   let failure: Failure | undefined;
   large.each(operation.values, 1, (fragment, values, indexes) => {
     const found = execute(large.keyspace, { ...operation, keys: [fragment], values });
     if (isFailure(found)) failure = found;
-    else for (const [i, result] of (found as readonly Result[]).entries()) results[indexes[i]!] = result;
+    else for (const [i, result] of found.entries()) results[indexes[i]!] = result;
   });
   return failure ?? results;
 }
@@ -387,7 +390,7 @@ export function changeEach(
   values: readonly Span[],
   step: number,
   sign: 1 | -1,
-  change: (fragment: Fragment, values: readonly Span[]) => Result,
+  change: (fragment: Fragment, values: readonly Span[]) => number | Failure,
   finish?: () => void,
 ): number | Failure {
   const { keyspace, head } = large;
@@ -402,7 +405,7 @@ export function changeEach(
   let grownBytes = 0;
   large.each(values, step, (fragment, some) => {
     fragment.grownBytes = 0;
-    count += change(fragment, some) as number;
+    count += succeeded(change(fragment, some));
     grownBytes += fragment.grownBytes;
   });
   finish?.();

@@ -4,6 +4,7 @@ import { type Key, Span, spanEquals, spanOf } from "../../../storage/span.ts";
 import { At } from "../../arguments/fields.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { valueSizeBytesMax } from "../../keyspace/limits.ts";
+import type { Name, ResultOf } from "../../keyspace/operation.ts";
 import { Code, type Operation, operation } from "../../keyspace/operation.ts";
 import {
   answerMembersMax,
@@ -15,7 +16,8 @@ import {
   tooMany,
 } from "../../keyspace/packed.ts";
 import type { Range } from "../../keyspace/ranks.ts";
-import { type Failure, isFailure, ok, type Result, wrongType } from "../../results/result.ts";
+import { type Failure, isFailure, ok, wrongType } from "../../results/result.ts";
+import { poppedTuple } from "../../results/tuples.ts";
 import { change, collectionOf } from "./collections.ts";
 import { Large, touchedMax } from "./large.ts";
 import { ranksIn } from "./sorted-ranges.ts";
@@ -170,7 +172,7 @@ function placeOf(all: PackedCursor, count: number): number {
 }
 
 /** Pushes the elements in order. Flags: {@link ListFlag}. Returns the new length. */
-export const listPush: Execute = (keyspace, { keys, values, flags }) => {
+export const listPush: Execute<"listPush"> = (keyspace, { keys, values, flags }) => {
   const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const { count } = list;
@@ -181,14 +183,19 @@ export const listPush: Execute = (keyspace, { keys, values, flags }) => {
 };
 
 /** Reads the members of a list or sorted set from rank `first` to rank `last`. */
-export function byRankOf(key: Uint8Array, type: number, first: number, last: number): Operation {
+export function byRankOf(
+  key: Uint8Array,
+  type: number,
+  first: number,
+  last: number,
+): Operation<Span | Failure> {
   return type === Type.list
     ? operation(Code.listRange, [key], { first, last })
-    : operation(Code.sortedRange, [key], { min: first, max: last });
+    : (operation(Code.sortedRange, [key], { min: first, max: last }) as Operation<Span | Failure>);
 }
 
 /** Returns the packed elements. */
-export const listRange: Execute = (keyspace, { keys, numbers }) => {
+export const listRange: Execute<"listRange"> = (keyspace, { keys, numbers }) => {
   const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const [first, end] = ranksIn(numbers[At.listRange.first]!, numbers[At.listRange.last]!, list.count);
@@ -196,7 +203,7 @@ export const listRange: Execute = (keyspace, { keys, numbers }) => {
 };
 
 /** Removes all elements outside the range. Returns OK. */
-export const listTrim: Execute = (keyspace, { keys, numbers }) => {
+export const listTrim: Execute<"listTrim"> = (keyspace, { keys, numbers }) => {
   const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const { count } = list;
@@ -211,10 +218,9 @@ export const listTrim: Execute = (keyspace, { keys, numbers }) => {
 };
 
 /**
- * Flags: {@link ListFlag}. Pops elements from the first existing list. Returns that key's index and the packed
- * elements, or null if no list exists.
+ * Flags: {@link ListFlag}. Pops elements from the first existing list. Returns null if no list exists.
  */
-export const listTake: Execute = (keyspace, { keys, numbers, flags }) => {
+export const listTake: Execute<"listTake"> = (keyspace, { keys, numbers, flags }) => {
   for (const [i, key] of keys.entries()) {
     const list = List.under(keyspace, key);
     if (list === undefined) return wrongType;
@@ -224,13 +230,13 @@ export const listTake: Execute = (keyspace, { keys, numbers, flags }) => {
     const first = (flags & ListFlag.last) === 0 ? 0 : list.count - count;
     const taken = Buffer.from(list.slice(first, first + count).buffer);
     list.splice([[first, first + count]]);
-    return [i, spanOf(taken)];
+    return poppedTuple.encode({ keyIndex: i, members: spanOf(taken) });
   }
   return null;
 };
 
 /** Replaces the element at the index. Returns OK. */
-export const listSet: Execute = (keyspace, { keys, values, numbers }) => {
+export const listSet: Execute<"listSet"> = (keyspace, { keys, values, numbers }) => {
   const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   if (list.count === 0) return { failure: "ERR no such key" };
@@ -244,7 +250,7 @@ export const listSet: Execute = (keyspace, { keys, values, numbers }) => {
  * Inserts the element before the pivot's first occurrence (or after it, with `ListFlag.last`). Returns the new
  * length, 0 if the list is missing, or -1 if the pivot is.
  */
-export const listInsert: Execute = (keyspace, { keys, values, flags }) => {
+export const listInsert: Execute<"listInsert"> = (keyspace, { keys, values, flags }) => {
   const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const { count } = list;
@@ -255,7 +261,7 @@ export const listInsert: Execute = (keyspace, { keys, values, flags }) => {
 };
 
 /** Returns how many occurrences were removed. */
-export const listRemove: Execute = (keyspace, { keys, values, numbers }) => {
+export const listRemove: Execute<"listRemove"> = (keyspace, { keys, values, numbers }) => {
   const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const count = numbers[At.listRemove.count]!;
@@ -264,7 +270,7 @@ export const listRemove: Execute = (keyspace, { keys, values, numbers }) => {
 };
 
 /** LPOS. Returns the indexes of the matches. */
-export const listFind: Execute = (keyspace, { keys, values, numbers }) => {
+export const listFind: Execute<"listFind"> = (keyspace, { keys, values, numbers }) => {
   const list = List.under(keyspace, keys[0]!);
   if (list === undefined) return wrongType;
   const from = numbers[At.listFind.rank]!;
@@ -282,7 +288,7 @@ export const listFind: Execute = (keyspace, { keys, values, numbers }) => {
  * Keys: source and destination, which may be the same. Flags: {@link ListFlag}. Moves one element and returns
  * it, or null if the source is missing.
  */
-export const listMove: Execute = (keyspace, request) => {
+export const listMove: Execute<"listMove"> = (keyspace, request) => {
   const [from, to] = request.keys as readonly [Key, Key];
   const list = List.under(keyspace, from);
   if (list === undefined) return wrongType;
@@ -301,7 +307,7 @@ export const listMove: Execute = (keyspace, request) => {
 };
 
 /** Executes a sub-operation and attributes the changes to it, for keyspace notifications. */
-function executeAs(keyspace: Keyspace, execute: Execute, part: Operation): Result {
+function executeAs<N extends Name>(keyspace: Keyspace, execute: Execute<N>, part: Operation): ResultOf<N> {
   keyspace.by = part;
   return execute(keyspace, part);
 }

@@ -5,10 +5,13 @@
 import type { Key, Span } from "../../../storage/span.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
+import type { ResultOf } from "../../keyspace/operation.ts";
 import { covers } from "../../keyspace/removal-windows.ts";
 import { keySelectorOf, selectorsOf } from "../../keyspace/selectors.ts";
 import type { Load, Waiter } from "../../keyspace/single-flight.ts";
-import { detached, type Result } from "../../results/result.ts";
+import { detached } from "../../results/result.ts";
+import type { FindTuple, LoadTuple, PutTuple } from "../../results/tuples.ts";
+import { loadTuple, putTuple } from "../../results/tuples.ts";
 
 /** The right to load a key's value for the whole cluster. Valid only in the ownership epoch that issued it. */
 export interface Token {
@@ -49,20 +52,36 @@ export const Basis = {
 } as const;
 export type Basis = (typeof Basis)[keyof typeof Basis];
 
-export const retryResult: Result = [Status.again, 0, 0, null];
+export const noToken: Token = { ownershipEpoch: 0, id: 0 };
 
-/** The result of a `put` that was not stored, when the key may still hold a value from before the load. */
-const notStored: Result = [0, 0, 0];
+export function loadResultOf(
+  status: Status,
+  { ownershipEpoch, id }: Token,
+  found: FindTuple | null,
+  message?: Span,
+): LoadTuple {
+  return loadTuple.encode({ status, ownershipEpoch, id, found, message });
+}
+
+export const retryResult: LoadTuple = loadResultOf(Status.again, noToken, null);
+
+/** The result of a `put` that has stored nothing, and reports no version. */
+export const notStored: PutTuple = putTuple.encode({ isStored: 0, tokenEpoch: 0, lsn: 0 });
+
+/** The result of a `put` that has stored nothing because of the write with this LSN. */
+export function notStoredOver({ tokenEpoch }: Keyspace, lsn: number): PutTuple {
+  return putTuple.encode({ isStored: 0, tokenEpoch, lsn });
+}
 
 export interface Completion {
   readonly token: Token;
   readonly basis: Basis;
   readonly tags: readonly Span[];
   /** What the waiters receive. */
-  readonly found: Result;
+  readonly found: FindTuple;
   /** The factory returned undefined. */
   readonly isNothing: boolean;
-  store(): Result;
+  store(): ResultOf<"put">;
 }
 
 /**
@@ -74,7 +93,7 @@ export function completeLoad(
   keyspace: Keyspace,
   key: Key,
   { token, basis, tags, found, isNothing, store }: Completion,
-): Result {
+): ResultOf<"put"> {
   if (token.ownershipEpoch !== keyspace.ownershipEpoch) return notStored;
   const { loads } = keyspace;
   const load = loads.end(token.id);
@@ -84,7 +103,7 @@ export function completeLoad(
   // A factory that finds nothing may not know the tags of what it was looking for.
   const isOutdated = (isNothing && load.isLate) || loads.isOutdated(load, names);
   const isExposed = overlapsRemoval(keyspace, key, load, basis, isNothing ? undefined : names);
-  notifyWaiters(keyspace, load, [Status.made, ...limitOf(token, isExposed), found], isOutdated);
+  notifyWaiters(keyspace, load, loadResultOf(Status.made, limitOf(token, isExposed), found), isOutdated);
   if (!isExposed && loads.mayStore(load, names)) {
     return loads.voidingUpTo(load.name, load.id, () => {
       const stored = store();
@@ -94,7 +113,7 @@ export function completeLoad(
   }
   const entry = keyspace.peekAny(key);
   // `expire` voids a load too, but keeps the old value.
-  return load.isVoid && entry?.isStale !== true ? [0, keyspace.tokenEpoch, entry?.writtenAt ?? 0] : notStored;
+  return load.isVoid && entry?.isStale !== true ? notStoredOver(keyspace, entry?.writtenAt ?? 0) : notStored;
 }
 
 /** Whether the load may have read an entry that was being removed together with its own. Without `tags`, these are unknown. */
@@ -112,8 +131,8 @@ export function overlapsRemoval(
 }
 
 /** A waiter's result has the load's token if it is valid only for the calls that began before that load. */
-export function limitOf({ ownershipEpoch, id }: Token, isLimited: boolean): [number, number] {
-  return isLimited ? [ownershipEpoch, id] : [0, 0];
+export function limitOf(token: Token, isLimited: boolean): Token {
+  return isLimited ? token : noToken;
 }
 
 /**
@@ -123,7 +142,7 @@ export function limitOf({ ownershipEpoch, id }: Token, isLimited: boolean): [num
 export function notifyWaiters(
   keyspace: Keyspace,
   { waiters }: Load,
-  result: Result,
+  result: LoadTuple,
   isOutdated: boolean,
 ): void {
   if (waiters.length === 0) return;

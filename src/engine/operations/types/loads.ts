@@ -10,6 +10,7 @@ import type { Entry } from "../../keyspace/entry.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { noBytes } from "../../keyspace/limits.ts";
+import type { OperationOf } from "../../keyspace/operation.ts";
 import {
   Code,
   layouts,
@@ -19,11 +20,15 @@ import {
   type Request,
 } from "../../keyspace/operation.ts";
 import { satisfies } from "../../keyspace/reserved-tags.ts";
-import type { Result } from "../../results/result.ts";
-import { copyOfFound, type Found, foundOf, resultOf } from "./entries.ts";
+import type { Failure, Result } from "../../results/result.ts";
+import type { FindTuple, LoadTuple } from "../../results/tuples.ts";
+import { loadTuple } from "../../results/tuples.ts";
+import { copyOfFound, type Found, findResultOf, foundOf } from "./entries.ts";
 import {
   Basis,
   limitOf,
+  loadResultOf,
+  noToken,
   notifyWaiters,
   overlapsRemoval,
   retryResult,
@@ -73,7 +78,7 @@ export interface Loaded {
   readonly message: string;
 }
 
-export function loadOf(key: Uint8Array, load: LoadRequest): Operation {
+export function loadOf(key: Uint8Array, load: LoadRequest): Operation<LoadTuple | Failure> {
   const { holder = "", call, lifeMs, waitMs, eager, waitsForLoad, reader = -1, tags = [] } = load;
   return operation(Code.load, [key], {
     flags: load.isForced === true ? forced : waitsForLoad ? 1 : 0,
@@ -84,7 +89,7 @@ export function loadOf(key: Uint8Array, load: LoadRequest): Operation {
     reader,
     holder: Buffer.from(holder, "latin1"),
     tags,
-  });
+  }) as Operation<LoadTuple | Failure>;
 }
 
 type LoadTerms = Required<Pick<LoadRequest, "call" | "lifeMs" | "eager" | "tags">>;
@@ -95,7 +100,10 @@ const noHolder = [spanOf(noBytes)];
  * Combines a `get`, `find` or `nearFind` with the load that would follow its miss. A hit has the result of the read, as
  * does any answer from this node's replica. {@link isLoaded} tells the results apart.
  */
-export function readOrLoadOf(read: Operation, { call, lifeMs, eager, tags }: LoadTerms): Operation {
+export function readOrLoadOf<R extends Result>(
+  read: Operation<R>,
+  { call, lifeMs, eager, tags }: LoadTerms,
+): Operation<R | LoadTuple> {
   const { code, keys } = read;
   // Filled by position, because `operation` would look up each name on this hot path.
   const numbers = new Array<number>(layouts[Code.load]!.numbers.length);
@@ -127,7 +135,8 @@ export function readIn(load: Operation): Operation {
 }
 
 /** Whether a result of {@link load} is one for {@link loadedOf}, rather than that of a read. */
-export function isLoaded(result: Result): result is readonly Result[] {
+export function isLoaded(result: Result): result is LoadTuple {
+  // The first field of the other list, that of `find`, is a value.
   return Array.isArray(result) && typeof result[0] === "number";
 }
 
@@ -147,22 +156,18 @@ export function withReader(load: Operation, reader = -1): Operation {
   return { ...load, numbers: load.numbers.with(At.load.reader, reader) };
 }
 
-/** The same result of {@link load}, with its entry replaced by what `change` returns. */
-export function withFound(result: Result, change: (found: Result) => Result): Result {
-  return isLoaded(result) ? result.with(3, change(result[3]!)) : change(result);
+/** Replaces the entry in a result of {@link load}, `find` or `nearFind`. A result without an entry is returned as it is. */
+export function withFound(result: Result, change: (found: FindTuple) => FindTuple): Result {
+  if (!isLoaded(result)) return Array.isArray(result) ? change(result as Result as FindTuple) : result;
+  const fields = loadTuple.decode(result);
+  return fields.found === null ? result : loadTuple.encode({ ...fields, found: change(fields.found) });
 }
 
 /** Decodes the result of {@link load}. The bytes are valid only as long as the result's. */
-export function loadedOf(result: Result): Loaded {
-  const [status, ownershipEpoch, id, found, message] = result as readonly [
-    Status,
-    number,
-    number,
-    Result,
-    Span?,
-  ];
+export function loadedOf(result: LoadTuple): Loaded {
+  const { status, ownershipEpoch, id, found, message } = loadTuple.decode(result);
   return {
-    status: status === Status.late ? Status.others : status,
+    status: status === Status.late ? Status.others : (status as Status),
     token: { ownershipEpoch, id },
     isLate: status === Status.late,
     found: foundOf(found),
@@ -171,7 +176,7 @@ export function loadedOf(result: Result): Loaded {
 }
 
 /** Like {@link loadedOf}, but outlives the result. */
-export function copyOfLoaded(result: Result): Loaded {
+export function copyOfLoaded(result: LoadTuple): Loaded {
   const loaded = loadedOf(result);
   return { ...loaded, found: loaded.found && copyOfFound(loaded.found) };
 }
@@ -183,7 +188,7 @@ const afterGet = 4;
 const afterFind = 5;
 
 /** Waits up to `waitMs` for the entry to be removed or to expire, without loading. A removal wakes only one waiter. */
-export function waitUntilRemoved(key: Uint8Array, waitMs: number): Operation {
+export function waitUntilRemoved(key: Uint8Array, waitMs: number): OperationOf<"load"> {
   return operation(Code.load, [key], {
     flags: untilRemoved,
     call: 0,
@@ -208,7 +213,7 @@ export function blockingMsOf(request: Request): number {
 }
 
 /** {@link loadOf} builds the operation, and {@link loadedOf} decodes its result. */
-export const load: Execute = (keyspace, request) => {
+export const load: Execute<"load"> = (keyspace, request) => {
   const { keys, numbers, flags } = request;
   const key = keys[0]!;
   const waitMs = numbers[At.load.waitMs]!;
@@ -226,7 +231,10 @@ export const load: Execute = (keyspace, request) => {
   const isUsable = entry !== undefined && satisfies(entry, requiredTagsOf(request));
   if (flags === forced || !isUsable || entry.isStale || isDueForRefresh(keyspace, entry, eager))
     return beginOrJoin(keyspace, request, entry, isUsable);
-  return hitOf(request, resultOf(keyspace, entry, reader < 0 ? -1 : keyspace.readers?.register(reader, key)));
+  return hitOf(
+    request,
+    findResultOf(keyspace, entry, reader < 0 ? -1 : keyspace.readers?.register(reader, key)),
+  );
 };
 
 /** See {@link LoadRequest.tags}. */
@@ -240,8 +248,8 @@ export function acceptsHit(request: Request): boolean {
 }
 
 /** The result of a load for the result of a `find`. */
-export function hitOf({ flags }: Operation, found: Result): Result {
-  return flags === afterFind ? found : [Status.hit, 0, 0, found];
+export function hitOf({ flags }: Operation, found: FindTuple): FindTuple | LoadTuple {
+  return flags === afterFind ? found : loadResultOf(Status.hit, noToken, found);
 }
 
 function beginOrJoin(
@@ -249,40 +257,37 @@ function beginOrJoin(
   { keys, numbers, values, flags }: Operation,
   entry: Entry | undefined,
   isUsable: boolean,
-): Result {
+): LoadTuple {
   const call = numbers[At.load.call]!;
   const lifeMs = numbers[At.load.lifeMs]!;
   const waitMs = numbers[At.load.waitMs]!;
   const holder = values[At.load.holder]!.buffer.toString("latin1");
-  const found = entry === undefined ? null : resultOf(keyspace, entry);
-  const { loads } = keyspace;
+  const found = entry === undefined ? null : findResultOf(keyspace, entry);
+  const { loads, ownershipEpoch } = keyspace;
+  const answer = (status: Status, load?: { readonly id: number }): LoadTuple =>
+    loadResultOf(status, load === undefined ? noToken : { ownershipEpoch, id: load.id }, found);
   const name = nameOf(keys[0]!);
   // A retry of a call whose reply was lost gets the same token.
   const granted = loads.grantedTo(name, holder, call);
-  if (granted !== undefined) return [Status.granted, keyspace.ownershipEpoch, granted.id, found];
+  if (granted !== undefined) return answer(Status.granted, granted);
   const running = flags === forced ? undefined : loads.of(name);
   if (running !== undefined) {
     const waitsForLoad = waitMs > 0 && (!isUsable || (flags === 1 && entry!.isStale));
-    if (!waitsForLoad)
-      return [running.isLate ? Status.late : Status.others, keyspace.ownershipEpoch, running.id, found];
-    if (loads.isFull) return [Status.full, 0, 0, found];
-    keyspace.awaited = { what: running, waitMs };
-    return null;
+    if (!waitsForLoad) return answer(running.isLate ? Status.late : Status.others, running);
+    if (loads.isFull) return answer(Status.full);
+    return keyspace.defer(running, waitMs);
   }
-  if (flags !== forced && isUsable && loads.isBackingOff(name)) return [Status.others, 0, 0, found];
-  if (lifeMs === 0) return [Status.again, 0, 0, found];
+  if (flags !== forced && isUsable && loads.isBackingOff(name)) return answer(Status.others);
+  if (lifeMs === 0) return answer(Status.again);
   const begun = loads.begin(name, holder, call, lifeMs, keyspace.host?.windows?.current);
-  return begun === undefined
-    ? [Status.full, 0, 0, found]
-    : [Status.granted, keyspace.ownershipEpoch, begun.id, found];
+  return begun === undefined ? answer(Status.full) : answer(Status.granted, begun);
 }
 
-function awaitChange(keyspace: Keyspace, key: Key, waitMs: number): Result {
+function awaitChange(keyspace: Keyspace, key: Key, waitMs: number): LoadTuple {
   const entry = keyspace.peek(key);
   if (entry === undefined || keyspace.loads.isFull) return retryResult;
   const leftMs = entry.expiresAtMs === 0 ? waitMs : Math.max(entry.expiresAtMs - keyspace.nowMs, 1);
-  keyspace.awaited = { what: nameOf(key), waitMs: Math.min(waitMs, leftMs) };
-  return null;
+  return keyspace.defer(nameOf(key), Math.min(waitMs, leftMs));
 }
 
 /** Whether enough of the TTL has passed for one caller to refresh the entry before all callers miss. */
@@ -311,7 +316,7 @@ export interface Abandonment {
   readonly backoffMs?: number;
 }
 
-export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonment): Operation {
+export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonment): OperationOf<"abandon"> {
   const { outcome, basis = Basis.source, message = "", backoffMs = 0 } = abandonment;
   return operation(Code.abandon, [key], {
     flags: Outcome[outcome] | (basis === Basis.source ? 0 : nestedFlag),
@@ -323,7 +328,7 @@ export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonmen
 }
 
 /** See {@link abandonOf}. Returns 1 if the token was valid and the load overlaps no removal, else 0. */
-export const abandon: Execute = (keyspace, { keys, numbers, values, flags }) => {
+export const abandon: Execute<"abandon"> = (keyspace, { keys, numbers, values, flags }) => {
   const ownershipEpoch = numbers[At.abandon.ownershipEpoch]!;
   const id = numbers[At.abandon.id]!;
   const backoffMs = numbers[At.abandon.backoffMs]!;
@@ -332,7 +337,7 @@ export const abandon: Execute = (keyspace, { keys, numbers, values, flags }) => 
   if (!running.isVoid) keyspace.loads.failed(nameOf(keys[0]!), backoffMs);
   const entry = keyspace.peekAny(keys[0]!);
   const outcome = flags & ~nestedFlag;
-  const found = outcome === Outcome.nothing || entry === undefined ? null : resultOf(keyspace, entry);
+  const found = outcome === Outcome.nothing || entry === undefined ? null : findResultOf(keyspace, entry);
   const message = new Span().of(values[At.abandon.message]!.buffer);
   // A load without a value reports no tags, so any invalidation may have affected it.
   const isOutdated = outcome === Outcome.nothing && running.isLate;
@@ -342,7 +347,7 @@ export const abandon: Execute = (keyspace, { keys, numbers, values, flags }) => 
   notifyWaiters(
     keyspace,
     running,
-    [statusOf[outcome as 0] ?? Status.again, ...limit, found, message],
+    loadResultOf(statusOf[outcome] ?? Status.again, limit, found, message),
     isOutdated,
   );
   return isExposed ? 0 : 1;

@@ -17,7 +17,7 @@ const repeatedMax = 100_000;
 export const drawnMax = 16_384;
 
 /** Returns the packed sample. */
-export const randomMembers: Execute = (keyspace, { keys, numbers, flags }) => {
+export const randomMembers: Execute<"randomMembers"> = (keyspace, { keys, numbers, flags }) => {
   const found = collectionOf(keyspace, keys[0]!, flags);
   if (found === undefined) return wrongType;
   const count = numbers[At.randomMembers.count]!;

@@ -6,8 +6,11 @@ import { At } from "../../arguments/fields.ts";
 import type { Entry } from "../../keyspace/entry.ts";
 import { fromNow, ttlMsAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
+import type { Name, OperationOf, ResultOf } from "../../keyspace/operation.ts";
 import { Code, type Operation, operation } from "../../keyspace/operation.ts";
 import type { Result } from "../../results/result.ts";
+import type { CountTuple } from "../../results/tuples.ts";
+import { countTuple } from "../../results/tuples.ts";
 import { put, putOf } from "./entries.ts";
 import { expire } from "./keys.ts";
 import { add, type Execute } from "./strings.ts";
@@ -37,7 +40,7 @@ export interface Charge {
 
 export interface WindowCount {
   /** The count, or a failure. Null if no window is open, and there was nothing to count. */
-  readonly sum: Result;
+  readonly sum: ResultOf<"add"> | null;
   readonly ttlMs: number;
   /** The counter's expiry on its partition's clock. */
   readonly windowId: number;
@@ -50,6 +53,7 @@ export interface WindowCount {
 }
 
 const zero = Buffer.from("0");
+const noWindow = countTuple.encode({ sum: null, ttlMs: 0, windowId: 0, isSameWindow: 0 });
 
 /**
  * Counts the reports and, unless `expiry` is 0, one more call, which starts a window with that expiry if there is none.
@@ -61,7 +65,7 @@ export function countOf(
   report?: Report,
   early?: EarlyReport,
   charge?: Charge,
-): Operation {
+): OperationOf<"countCalls"> {
   const { calls = 0, windowId = -1 } = report ?? {};
   const { windowMs, startAgeMs, agesMs = [] } = early ?? {};
   const reported = { expiry, calls, windowId, windowMs, startAgeMs, agesMs };
@@ -76,15 +80,8 @@ export function countOf(
   });
 }
 
-export function windowCountOf(result: Result): WindowCount {
-  const [sum, ttlMs, windowId, isSameWindow, earlyCalls = 0, isDenied] = result as readonly [
-    Result,
-    number,
-    number,
-    number,
-    number?,
-    number?,
-  ];
+export function windowCountOf(result: CountTuple): WindowCount {
+  const { sum, ttlMs, windowId, isSameWindow, earlyCalls = 0, isDenied } = countTuple.decode(result);
   return { sum, ttlMs, windowId, isSameWindow: isSameWindow === 1, earlyCalls, isDenied: isDenied === 1 };
 }
 
@@ -94,7 +91,7 @@ export function windowCountOf(result: Result): WindowCount {
  * After an early report, even an empty one, the counter stays as a stale entry for another window length. Otherwise early
  * calls could start a window that overlaps it, and each process could gain a subject another limit.
  */
-export const countCalls: Execute = (keyspace, request) => {
+export const countCalls: Execute<"countCalls"> = (keyspace, request) => {
   const { keys, numbers } = request;
   const key = keys[0]!;
   const callExpiry = numbers[At.countCalls.expiry]!;
@@ -103,16 +100,22 @@ export const countCalls: Execute = (keyspace, request) => {
   const foundId = found?.expiresAtMs;
   const isSameWindow = foundId === numbers[At.countCalls.windowId];
   const agesMs = earlyAgesIn(keyspace, request);
-  if (callExpiry === 0 && !isSameWindow && agesMs.length === 0) return [null, 0, 0, 0];
+  if (callExpiry === 0 && !isSameWindow && agesMs.length === 0) return noWindow;
   const reported = (isSameWindow ? numbers[At.countCalls.calls]! : 0) + agesMs.length;
   const { cost, limit } = chargeIn(request);
   const before = found === undefined ? 0 : countIn(found);
   const isDenied = before + reported + cost > limit;
   const calls = isDenied ? reported : reported + cost;
-  const resultOf = (sum: Result, expiresAtMs = 0): Result => {
-    const result = [sum, ttlMsAt(expiresAtMs, keyspace.nowMs), expiresAtMs, Number(isSameWindow)];
-    return agesMs.length === 0 && !isDenied ? result : [...result, agesMs.length, Number(isDenied)];
-  };
+  const hasDetails = agesMs.length > 0 || isDenied;
+  const resultOf = (sum: WindowCount["sum"], expiresAtMs = 0): CountTuple =>
+    countTuple.encode({
+      sum,
+      ttlMs: ttlMsAt(expiresAtMs, keyspace.nowMs),
+      windowId: expiresAtMs,
+      isSameWindow: Number(isSameWindow),
+      earlyCalls: hasDetails ? agesMs.length : undefined,
+      isDenied: hasDetails ? Number(isDenied) : undefined,
+    });
   // A denied call writes nothing, so a flood of them isn't replicated. It still protects its counter from eviction.
   if (isDenied) keyspace.store.access.useHash(keyspace.hash(key));
   if (isDenied && calls === 0 && foundId !== 0) return resultOf(found === undefined ? null : before, foundId);
@@ -153,7 +156,7 @@ function earlyAgesIn(keyspace: Keyspace, { code, keys, numbers }: Operation): nu
 }
 
 /** Keyspace notifications name each step, as they do for the parts of an atomic batch. */
-function step(keyspace: Keyspace, execute: Execute, part: Operation): Result {
+function step<N extends Name>(keyspace: Keyspace, execute: Execute<N>, part: Operation): ResultOf<N> {
   keyspace.by = part;
   return execute(keyspace, part);
 }

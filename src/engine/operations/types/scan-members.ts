@@ -11,7 +11,9 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import type { Operation } from "../../keyspace/operation.ts";
 import { countOf, PackedCursor } from "../../keyspace/packed.ts";
 import { liveFieldsOf, TimedEntry } from "../../keyspace/timed-hash.ts";
-import { type Failure, isFailure, wrongType } from "../../results/result.ts";
+import { type Failure, wrongType } from "../../results/result.ts";
+import type { MemberPage } from "../../results/tuples.ts";
+import { memberPageTuple } from "../../results/tuples.ts";
 import { collectionOf } from "./collections.ts";
 import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -33,15 +35,16 @@ const listpackBytesMax = 8 * 1024;
  * member that exists throughout the scan is therefore always returned. As in Redis, a small collection is
  * returned whole, whatever the cursor.
  */
-export const scanMembers: Execute = (keyspace, operation) => {
+export const scanMembers: Execute<"scanMembers"> = (keyspace, operation) => {
   const page = pageOf(keyspace, operation);
   const column = operation.values[At.scanMembers.column]?.latin1 as Column | undefined;
-  return column === undefined || isFailure(page) ? page : [page[0], columnOf(page[1], column)];
+  if ("failure" in page) return page;
+  return memberPageTuple.encode(
+    column === undefined ? page : { ...page, members: columnOf(page.members, column) },
+  );
 };
 
-type Page = readonly [cursor: number, members: Span];
-
-function pageOf(keyspace: Keyspace, { keys, numbers, values, flags }: Operation): Page | Failure {
+function pageOf(keyspace: Keyspace, { keys, numbers, values, flags }: Operation): MemberPage | Failure {
   const found = collectionOf(keyspace, keys[0]!, flags);
   if (found === undefined) return wrongType;
   const cursor = numbers[At.scanMembers.cursor]!;
@@ -58,7 +61,7 @@ function pageOf(keyspace: Keyspace, { keys, numbers, values, flags }: Operation)
   const members = timed
     ? liveFieldsOf(pages === 1 ? timed.whole() : timed.between(first, next), keyspace.nowMs)
     : found;
-  if (pages === 1 && pattern.length === 0) return [0, members];
+  if (pages === 1 && pattern.length === 0) return { cursor: 0, members };
   const all = new PackedCursor(flags, members);
   const matches = globOf(pattern);
   const parts: Uint8Array[] = [];
@@ -69,10 +72,10 @@ function pageOf(keyspace: Keyspace, { keys, numbers, values, flags }: Operation)
     if (pattern.length > 0 && !matches(textOf(all))) continue;
     parts.push(bytes.subarray(all.from, all.end));
   }
-  return [next === hashes ? 0 : next, spanOf(Buffer.concat(parts))];
+  return { cursor: next === hashes ? 0 : next, members: spanOf(Buffer.concat(parts)) };
 }
 
-function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer): Page {
+function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer): MemberPage {
   const matches = globOf(pattern);
   const parts: Uint8Array[] = [];
   let [count, sizeBytes] = [0, 0];
@@ -86,11 +89,14 @@ function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer
     sizeBytes < pageBytesMax &&
     globWork(pattern, sizeBytes) < workMax;
   const next = large.scan(cursor, visit, shouldContinue);
-  return [next === hashes || count === large.head.count ? 0 : next, spanOf(Buffer.concat(parts))];
+  return {
+    cursor: next === hashes || count === large.head.count ? 0 : next,
+    members: spanOf(Buffer.concat(parts)),
+  };
 }
 
 /** Returns the name of the encoding that Redis would use for the value, or null. */
-export const encoding: Execute = (keyspace, { keys }) => {
+export const encoding: Execute<"encoding"> = (keyspace, { keys }) => {
   const value = keyspace.read(keys[0]!);
   if (value === null) return null;
   const { type } = keyspace;

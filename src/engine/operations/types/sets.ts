@@ -7,7 +7,7 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import { Code, operation } from "../../keyspace/operation.ts";
 import { Edit, offsetsOf, PackedCursor, tooMany } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../results/result.ts";
+import { type Failure, wrongType } from "../../results/result.ts";
 import { change, collectionOf, removeMembers } from "./collections.ts";
 import { changeEach, Large, touchedMax } from "./large.ts";
 import { chosenOf, drawFrom } from "./random-members.ts";
@@ -16,7 +16,8 @@ import type { Execute } from "./strings.ts";
 const edit = new Edit();
 
 /** Returns the number of new members. */
-export const setAdd: Execute = (keyspace, { keys, values }) => addMembers(keyspace, keys[0]!, values);
+export const setAdd: Execute<"setAdd"> = (keyspace, { keys, values }) =>
+  addMembers(keyspace, keys[0]!, values);
 
 function addMembers(keyspace: Keyspace, key: Key, values: readonly Span[]): number | Failure {
   const found = collectionOf(keyspace, key, Type.set);
@@ -42,7 +43,7 @@ function addMembers(keyspace: Keyspace, key: Key, values: readonly Span[]): numb
 }
 
 /** Removes random members and returns them packed. */
-export const setPop: Execute = (keyspace, { keys, numbers }) => {
+export const setPop: Execute<"setPop"> = (keyspace, { keys, numbers }) => {
   const found = collectionOf(keyspace, keys[0]!, Type.set);
   if (found === undefined) return wrongType;
   const count = numbers[At.setPop.count]!;
@@ -65,7 +66,7 @@ export const setPop: Execute = (keyspace, { keys, numbers }) => {
   return spanOf(Buffer.concat(parts));
 };
 
-function popFrom(large: Large, key: Key, count: number, drawn: number): Result {
+function popFrom(large: Large, key: Key, count: number, drawn: number): Span | Failure {
   const { keyspace } = large;
   const popped = drawFrom(large, count, drawn);
   if (!(popped instanceof Span) || count === 0) return popped;
@@ -82,7 +83,7 @@ function popFrom(large: Large, key: Key, count: number, drawn: number): Result {
 }
 
 /** Keys: source, destination. Returns 1 if the member was moved, else 0. */
-export const setMove: Execute = (keyspace, { keys, values }) => {
+export const setMove: Execute<"setMove"> = (keyspace, { keys, values }) => {
   const [from, to] = keys as readonly [Key, Key];
   const name = values[At.setMove.name]!;
   const source = collectionOf(keyspace, from, Type.set);

@@ -2,11 +2,14 @@
  * Range operations on sorted sets, by rank, score or name. Members are stored in order, so a range is a
  * contiguous slice of the set's bytes.
  */
+
+import { invariant } from "../../../base/invariant.ts";
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import { At } from "../../arguments/fields.ts";
 import { boundaryAtScore } from "../../keyspace/boundaries.ts";
 import { compareNames } from "../../keyspace/names.ts";
+import type { ResultOf } from "../../keyspace/operation.ts";
 import { Code, type Operation, operation } from "../../keyspace/operation.ts";
 import {
   answerBytesMaxOf,
@@ -18,7 +21,8 @@ import {
   scoreAt,
   tooMany,
 } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../results/result.ts";
+import { type Failure, isFailure, wrongType } from "../../results/result.ts";
+import { poppedTuple } from "../../results/tuples.ts";
 import { change, collectionOf, removeMembers } from "./collections.ts";
 import { storeMembers } from "./combining.ts";
 import { changeEach, Large, touchedMax } from "./large.ts";
@@ -38,7 +42,7 @@ interface Range {
 }
 
 /** Returns the packed members in ascending order. Flags: {@link RangeFlag}. */
-export const sortedRange: Execute = (keyspace, operation) => {
+export const sortedRange: Execute<"sortedRange"> = (keyspace, operation) => {
   const found = collectionOf(keyspace, operation.keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;
   if (!keyspace.isLarge) return resultOf(rangeOf(found, operation), operation);
@@ -56,7 +60,7 @@ function sliceOf({ ranks }: Large, first: number, end: number): Span | Failure {
 }
 
 /** Like {@link sortedRange}, but also removes the members. */
-export const sortedTake: Execute = (keyspace, operation) => {
+export const sortedTake: Execute<"sortedTake"> = (keyspace, operation) => {
   const [key] = operation.keys;
   const found = collectionOf(keyspace, key!, Type.sortedSet);
   if (found === undefined) return wrongType;
@@ -70,7 +74,7 @@ export const sortedTake: Execute = (keyspace, operation) => {
   return taken;
 };
 
-function takeFrom(large: Large, key: Key, operation: Operation): Result {
+function takeFrom(large: Large, key: Key, operation: Operation): ResultOf<"sortedTake"> {
   const { keyspace, head, ranks } = large;
   const [first, end] = limited(largeBoundsOf(large, operation), head.count, operation);
   const isCounted = (operation.flags & RangeFlag.count) !== 0;
@@ -93,20 +97,21 @@ function takeFrom(large: Large, key: Key, operation: Operation): Result {
 
 /**
  * Pops the lowest members, or with `RangeFlag.reverse` the highest, from the first existing sorted set.
- * Returns that key's index and the packed members, or null if none exists.
+ * Returns null if none exists.
  */
-export const sortedPop: Execute = (keyspace, { keys, numbers, flags }) => {
+export const sortedPop: Execute<"sortedPop"> = (keyspace, { keys, numbers, flags }) => {
   const max = numbers[At.sortedPop.count]! - 1;
   for (const [i, key] of keys.entries()) {
     const taken = sortedTake(keyspace, operation(Code.sortedTake, [key], { flags, min: 0, max }));
-    if (!(taken instanceof Span)) return taken;
-    if (taken.length > 0) return [i, taken];
+    if (isFailure(taken)) return taken;
+    const members = packedIn(taken);
+    if (members.length > 0) return poppedTuple.encode({ keyIndex: i, members });
   }
   return null;
 };
 
 /** Keys: destination, source. Replaces the destination with a range of the source, and returns its member count. */
-export const storeSortedRange: Execute = (keyspace, operation) => {
+export const storeSortedRange: Execute<"storeSortedRange"> = (keyspace, operation) => {
   const [to, from] = operation.keys;
   const found = collectionOf(keyspace, from!, Type.sortedSet);
   if (found === undefined) return wrongType;
@@ -115,6 +120,12 @@ export const storeSortedRange: Execute = (keyspace, operation) => {
     : rangeOf(found, operation).members;
   return members instanceof Span ? storeMembers(keyspace, to!, Type.sortedSet, members) : members;
 };
+
+/** Narrows the result of an operation that returns packed members or, depending on its request, their count. */
+export function packedIn(result: Span | number): Span {
+  invariant(typeof result !== "number", "an operation returned a count in place of its members");
+  return result;
+}
 
 function resultOf({ members, count }: Range, { flags }: Operation): Span | number {
   return (flags & RangeFlag.count) === 0 ? members : count;

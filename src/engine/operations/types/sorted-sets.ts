@@ -20,7 +20,7 @@ import {
   tooMany,
   writeScore,
 } from "../../keyspace/packed.ts";
-import { type Failure, type Result, wrongType } from "../../results/result.ts";
+import { type Failure, wrongType } from "../../results/result.ts";
 import { change, collectionOf } from "./collections.ts";
 import { changeEach, Large, readEach, touchedMax } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -35,7 +35,7 @@ const notANumber: Failure = { failure: "ERR resulting score is not a number (NaN
  * Flags: {@link AddFlag}. Returns the number of new members, plus updated ones with `changed`. With `add`,
  * returns the new score, or null if the conditions aren't met.
  */
-export const sortedAdd: Execute = (keyspace, { keys, values, flags }) => {
+export const sortedAdd: Execute<"sortedAdd"> = (keyspace, { keys, values, flags }) => {
   const found = collectionOf(keyspace, keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;
   const outcome: Outcome = { added: 0, changed: 0, isDone: false, score: Number.NaN };
@@ -267,14 +267,14 @@ function scoreOf(score: number): Span {
 }
 
 /** Returns the score of each name, or null. */
-export const sortedScores: Execute = (keyspace, operation) => {
+export const sortedScores: Execute<"sortedScores"> = (keyspace, operation) => {
   const { keys, values } = operation;
   const found = collectionOf(keyspace, keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;
   if (keyspace.isLarge)
     return readEach(Large.of(keyspace, keys[0]!, Type.sortedSet, found), sortedScores, operation);
   const names = new Names(values, keyspace.store.seed);
-  const scores: Result[] = values.map(() => null);
+  const scores: (Span | null)[] = values.map(() => null);
   const all = new PackedCursor(Type.sortedSet, found);
   for (let left = names.count; left > 0; left--) {
     const i = names.next(all);
@@ -285,7 +285,7 @@ export const sortedScores: Execute = (keyspace, operation) => {
 };
 
 /** Flags: 1 to count from the end. Returns the member's zero-based rank, or null. */
-export const sortedRank: Execute = (keyspace, { keys, values, flags }) => {
+export const sortedRank: Execute<"sortedRank"> = (keyspace, { keys, values, flags }) => {
   const name = values[At.sortedRank.name]!;
   const found = collectionOf(keyspace, keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;

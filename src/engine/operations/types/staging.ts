@@ -26,7 +26,7 @@ import type { Execute } from "./strings.ts";
 const stagedMs = 1_000;
 const incomplete: Failure = { failure: "TRYAGAIN the result was lost before it was complete" };
 
-const adders: Readonly<Record<number, Execute>> = {
+const adders: Readonly<Record<number, Execute<"hashSet" | "setAdd" | "sortedAdd" | "listPush">>> = {
   [Type.hash]: hashSet,
   [Type.set]: setAdd,
   [Type.sortedSet]: sortedAdd,
@@ -57,7 +57,7 @@ export function swapOf(key: Buffer, count: number, expiry: number): Operation {
 }
 
 /** Adds a page. The first one replaces whatever an abandoned command has left. */
-export const stage: Execute = (keyspace, { keys, flags: type, numbers, values }) => {
+export const stage: Execute<"stage"> = (keyspace, { keys, flags: type, numbers, values }) => {
   const offset = numbers[At.stage.offset]!;
   const [staging, page] = [stagingKeyOf(keys[0]!), values[At.stage.page]!];
   if (offset === 0) {
@@ -76,7 +76,7 @@ export const stage: Execute = (keyspace, { keys, flags: type, numbers, values })
 };
 
 /** Costs as much as deleting the old value, whatever the size of the new one. */
-export const swap: Execute = (keyspace, { keys, numbers }) => {
+export const swap: Execute<"swap"> = (keyspace, { keys, numbers }) => {
   const staging = stagingKeyOf(keys[0]!);
   if (!isStaged(keyspace, staging, numbers[At.swap.count]!)) return incomplete;
   const head = keyspace.peek(staging)!.flagged();

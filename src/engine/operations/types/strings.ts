@@ -12,24 +12,28 @@ import {
   type ArgumentsOf,
   beforeLoad,
   type Code,
+  type Name,
   type Operation,
   onlyUnversioned,
+  type ResultOf,
 } from "../../keyspace/operation.ts";
 import { hasSchema } from "../../keyspace/reserved-tags.ts";
-import { ok, type Result, stringTooLong, wrongType } from "../../results/result.ts";
+import type { Failure } from "../../results/result.ts";
+import { ok, stringTooLong, wrongType } from "../../results/result.ts";
+import { entryTuple } from "../../results/tuples.ts";
 import { addDecimals, decimalBytesMax } from "./decimal.ts";
 
-export type Execute = (keyspace: Keyspace, operation: Operation) => Result;
+/** The implementation of the named operation. */
+export type Execute<N extends Name> = (keyspace: Keyspace, operation: Operation) => ResultOf<N>;
 
-/** Conditions and options of {@link set}. */
-/** `dated` is as `Put.isDated` with `Put.isWithinSchema`, and can be combined only with `ifAbsent`. 0.9.0 ignores it. */
+/** Conditions and options of {@link set}. `dated` is as `Put.isDated` with `Put.isWithinSchema`, and can be combined only with `ifAbsent`. 0.9.0 ignores it. */
 export const SetFlag = { ifAbsent: 1, ifPresent: 2, get: 4, keepExpiry: 8, dated: 16 } as const;
 
-const notAnInteger: Result = { failure: "ERR value is not an integer or out of range" };
-const notAFloat: Result = { failure: "ERR value is not a valid float" };
+const notAnInteger: Failure = { failure: "ERR value is not an integer or out of range" };
+const notAFloat: Failure = { failure: "ERR value is not a valid float" };
 
 /** Returns the value, or null. */
-export const get: Execute = (keyspace, { keys, flags }) => {
+export const get: Execute<"get"> = (keyspace, { keys, flags }) => {
   const value = keyspace.read(keys[0]!);
   if (keyspace.type !== Type.string) return wrongType;
   if (value === null && (flags & beforeLoad) !== 0) keyspace.misses--;
@@ -37,17 +41,17 @@ export const get: Execute = (keyspace, { keys, flags }) => {
 };
 
 /** Returns the value and its TTL in milliseconds (0 for none), or null. */
-export const entry: Execute = (keyspace, { keys }) => {
+export const entry: Execute<"entry"> = (keyspace, { keys }) => {
   const value = keyspace.read(keys[0]!);
   if (keyspace.type !== Type.string) return wrongType;
-  return value === null ? null : [value, keyspace.ttlMs];
+  return value === null ? null : entryTuple.encode({ value, ttlMs: keyspace.ttlMs });
 };
 
 /**
  * Flags: {@link SetFlag}. Returns OK, or null if a condition isn't met. With `SetFlag.get`, returns the
  * previous value.
  */
-export const set: Execute = (keyspace, { keys, values, numbers, flags }) => {
+export const set: Execute<"set"> = (keyspace, { keys, values, numbers, flags }) => {
   const key = keys[0]!;
   const value = values[At.set.value]!;
   if (flags === 0) {
@@ -81,7 +85,7 @@ export const set: Execute = (keyspace, { keys, values, numbers, flags }) => {
 };
 
 /** Returns 1 if stored, else 0. */
-export const compareAndSet: Execute = (keyspace, { keys, values, numbers }) => {
+export const compareAndSet: Execute<"compareAndSet"> = (keyspace, { keys, values, numbers }) => {
   const value = values[At.compareAndSet.value]!;
   const expected = values[At.compareAndSet.expected];
   const before = keyspace.peek(keys[0]!);
@@ -92,7 +96,7 @@ export const compareAndSet: Execute = (keyspace, { keys, values, numbers }) => {
 };
 
 /** Returns the deleted value, or null. */
-export const getDelete: Execute = (keyspace, { keys }) => {
+export const getDelete: Execute<"getDelete"> = (keyspace, { keys }) => {
   const value = copyOf(keyspace.read(keys[0]!)?.buffer);
   if (keyspace.type !== Type.string) return wrongType;
   if (value !== null) keyspace.delete(keys[0]!);
@@ -100,7 +104,7 @@ export const getDelete: Execute = (keyspace, { keys }) => {
 };
 
 /** An expiry of 0 removes it. Returns the value, or null. */
-export const getExpire: Execute = (keyspace, { keys, numbers }) => {
+export const getExpire: Execute<"getExpire"> = (keyspace, { keys, numbers }) => {
   const value = copyOf(keyspace.read(keys[0]!)?.buffer);
   if (keyspace.type !== Type.string) return wrongType;
   if (value === null) return null;
@@ -110,7 +114,7 @@ export const getExpire: Execute = (keyspace, { keys, numbers }) => {
 };
 
 /** Returns the new length. */
-export const append: Execute = (keyspace, { keys, values }) => {
+export const append: Execute<"append"> = (keyspace, { keys, values }) => {
   const value = values[At.append.value]!;
   const length = keyspace.lookUp(keys[0]!) ? keyspace.valueBytes : undefined;
   if (keyspace.isOpaque) return wrongType;
@@ -120,12 +124,12 @@ export const append: Execute = (keyspace, { keys, values }) => {
   return value.length;
 };
 
-export const length: Execute = (keyspace, { keys }) => {
+export const length: Execute<"length"> = (keyspace, { keys }) => {
   if (!keyspace.lookUp(keys[0]!)) return 0;
   return keyspace.isOpaque ? wrongType : keyspace.valueBytes;
 };
 
-export const getRange: Execute = (keyspace, { keys, numbers }) => {
+export const getRange: Execute<"getRange"> = (keyspace, { keys, numbers }) => {
   if (!keyspace.lookUp(keys[0]!)) return spanOf(noBytes);
   if (keyspace.isOpaque) return wrongType;
   const { from, to } = rangeOf(keyspace.valueBytes, numbers[At.getRange.first]!, numbers[At.getRange.last]!);
@@ -142,7 +146,7 @@ export function rangeOf(size: number, first: number, last: number): { from: numb
 }
 
 /** The offset must not be negative. Returns the new length. */
-export const setRange: Execute = (keyspace, { keys, values, numbers }) => {
+export const setRange: Execute<"setRange"> = (keyspace, { keys, values, numbers }) => {
   const place = numbers[At.setRange.offset]!;
   const bytes = values[At.setRange.value]!;
   const before = keyspace.lookUp(keys[0]!) ? keyspace.valueBytes : undefined;
@@ -162,7 +166,7 @@ export const setRange: Execute = (keyspace, { keys, values, numbers }) => {
 };
 
 /** Returns the sum. */
-export const add: Execute = (keyspace, { keys, values, numbers }) => {
+export const add: Execute<"add"> = (keyspace, { keys, values, numbers }) => {
   const large = values[At.add.largeDelta];
   if (large === undefined) {
     const sum = keyspace.addSmall(keys[0]!, numbers[At.add.delta]!);
@@ -191,7 +195,7 @@ export function integerBytes(value: bigint): Buffer {
 }
 
 /** `delta` is a decimal number. Returns the sum as a string. */
-export const addFloat: Execute = (keyspace, { keys, values }) => {
+export const addFloat: Execute<"addFloat"> = (keyspace, { keys, values }) => {
   keyspace.lookUp(keys[0]!);
   const before = keyspace.peek(keys[0]!);
   if (before?.isOpaque === true) return wrongType;

@@ -5,6 +5,7 @@ import { type Runtime, type Timer, untilNext, wakeEveryMs } from "../../../base/
 import type { NodeConfig } from "../../../config/config.ts";
 import { atomicBatchCode, type Request } from "../../../engine/keyspace/operation.ts";
 import { isWindowUpdate } from "../../../engine/operations/windows.ts";
+import type { Result } from "../../../engine/results/result.ts";
 import type { Done } from "../../../node/protocol/answers.ts";
 import { OperationTraces } from "../../../node/routing/traces.ts";
 import type { Filter } from "../../../node/watches/change.ts";
@@ -182,6 +183,7 @@ export class ThreadNode implements NodeHandle {
     return this.#link.backgroundProgress;
   }
 
+  execute<R extends Result>(request: Request<R>, done: Done<R>, deadlineMs?: number): void;
   execute(request: Request, done: Done, deadlineMs = 0): void {
     if (this.#link.isClosed) {
       done(closedError(), null, "");

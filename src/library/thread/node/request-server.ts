@@ -7,6 +7,7 @@ import { changesValue } from "../../../engine/operations/execute.ts";
 import { withStamp } from "../../../engine/operations/types/entries.ts";
 import { hasReader, withFound, withReader } from "../../../engine/operations/types/loads.ts";
 import type { Result } from "../../../engine/results/result.ts";
+import type { FindTuple } from "../../../engine/results/tuples.ts";
 import type { NearReader } from "../../../node/near/near-reader.ts";
 import type { Source } from "../../../node/near/owner-session.ts";
 import type { Done } from "../../../node/protocol/answers.ts";
@@ -145,12 +146,11 @@ export class RequestServer {
         : withSession(request, source?.session);
     if (near === undefined || source === undefined) return [tracked, done];
     const requestedAt = near.reader.now;
-    const stamp = (found: Result): Result =>
+    const stampFound = (found: FindTuple): FindTuple =>
       withStamp(found, (bucket) => near.publisher.stampOf({ source, partition, bucket, requestedAt }));
-    const stampAll = (result: Result): Result => {
-      if (request.code === atomicBatchCode) return (result as readonly Result[] | null)?.map(stamp) ?? null;
-      return request.code === Code.load ? withFound(result, stamp) : stamp(result);
-    };
+    const stamp = (result: Result): Result => withFound(result, stampFound);
+    const stampAll = (result: Result): Result =>
+      request.code === atomicBatchCode && Array.isArray(result) ? result.map(stamp) : stamp(result);
     return [tracked, (error, result, node) => done(error, stampAll(result), node)];
   }
 }

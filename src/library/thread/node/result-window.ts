@@ -10,6 +10,7 @@ import { changesValue } from "../../../engine/operations/execute.ts";
 import { Status } from "../../../engine/operations/types/load-completion.ts";
 import { isLoaded } from "../../../engine/operations/types/loads.ts";
 import { type Result, resultSizeBytes } from "../../../engine/results/result.ts";
+import { loadTuple } from "../../../engine/results/tuples.ts";
 import { hashOf, libraryCaller } from "../../../node/routing/key-order.ts";
 import type { SentRequest } from "../shared/operations-wire.ts";
 
@@ -149,5 +150,7 @@ function keySlotOf(request: Request): number {
 }
 
 function isRepeatable(request: Request, result: Result): boolean {
-  return request.code === Code.load ? !isLoaded(result) || result[0] === Status.hit : !changesValue(request);
+  return request.code === Code.load
+    ? !isLoaded(result) || loadTuple.decode(result).status === Status.hit
+    : !changesValue(request);
 }

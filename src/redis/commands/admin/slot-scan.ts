@@ -6,9 +6,10 @@
 import { RingcacheError } from "../../../base/errors.ts";
 import { atomicBatchOf } from "../../../engine/keyspace/operation.ts";
 import { scanOf } from "../../../engine/operations/databases.ts";
+import { succeeded } from "../../../engine/results/result.ts";
+import { scanTuple } from "../../../engine/results/tuples.ts";
 import { partitionOf, slotOf } from "../../../ring/partition-map/slots.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
-import type { Span } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";
 
 /** Entries that the owner scans per tick. */
@@ -47,7 +48,7 @@ export function keysInSlot(
         done(error, nothing);
         return;
       }
-      const [[next, some]] = results as [[number, Span[]]];
+      const { cursor: next, keys: some } = scanTuple.decode(succeeded(results[0]));
       for (const { buffer: key } of some) {
         if (count >= max || slotOf(key) !== slot) continue;
         count++;

@@ -1,7 +1,8 @@
 /** Finds out when a tracked hash loses a field. That is not a write, so no owner reports it. */
 import type { Timer } from "../../../base/runtime.ts";
-import { Code, operation } from "../../../engine/keyspace/operation.ts";
-import { nearest } from "../../../engine/operations/types/field-expiry.ts";
+import { nearestExpiriesOf } from "../../../engine/operations/types/field-expiry.ts";
+import { isFailure } from "../../../engine/results/result.ts";
+import { nearestTuple } from "../../../engine/results/tuples.ts";
 import type { RedisContext } from "../../execution/session.ts";
 
 /** Timers can't be much longer. A hash whose fields expire later is invalidated early. */
@@ -15,10 +16,10 @@ export function onFieldExpiry(context: RedisContext, key: Buffer, expired: () =>
   const askedAtMs = runtime.monotonicMs();
   let isCancelled = false;
   let timer: Timer | undefined;
-  const asked = operation(Code.hashExpiry, [Buffer.from(key)], { flags: nearest, fields: [] });
-  service.execute(asked, (error, result) => {
+  service.execute(nearestExpiriesOf(Buffer.from(key)), (error, result) => {
     if (isCancelled) return;
-    const [agoMs = 0, leftMs = 0] = error === undefined && Array.isArray(result) ? (result as number[]) : [];
+    const { agoMs, leftMs } =
+      error === undefined && !isFailure(result) ? nearestTuple.decode(result) : { agoMs: 0, leftMs: 0 };
     // The client's read may have been executed before this operation.
     if (agoMs >= 0 && agoMs <= runtime.monotonicMs() - askedAtMs + 1) timer = runtime.after(0, expired);
     else if (leftMs >= 0) timer = runtime.after(Math.min(leftMs + marginMs, delayMsMax), expired);

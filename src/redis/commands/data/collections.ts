@@ -1,9 +1,10 @@
 /** Argument parsing and reply writing shared by the hash, set, sorted set and list commands. */
 import { inRedisOrder } from "../../../engine/keyspace/integer-sets.ts";
 import { noBytes } from "../../../engine/keyspace/limits.ts";
-import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import type { OperationOf } from "../../../engine/keyspace/operation.ts";
+import { Code, operation } from "../../../engine/keyspace/operation.ts";
 import { countOf, offsetsOf, PackedCursor } from "../../../engine/keyspace/packed.ts";
-import type { Result } from "../../../engine/results/result.ts";
+import { memberPageTuple } from "../../../engine/results/tuples.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerMin, integerOf } from "../../../storage/integer.ts";
@@ -22,16 +23,15 @@ const cursorMax = 2 ** 32;
 /** Which parts of each member a reply contains. `texts` is like `both`, but writes scores as strings even in RESP3. */
 export type Part = "name" | "value" | "both" | "texts";
 
-/** Writes a header of the given kind, followed by the result's members. */
+/** Writes a header of the given kind, followed by the packed members. */
 export function writeMembers(
   out: ReplyWriter,
-  result: Result,
+  span: Span,
   type: Type,
   part: Part = "name",
   header: "array" | "map" | "set" | "pairs" | "nested" = "array",
   isReverse = false,
 ): void {
-  const span = result as Span;
   const count = countOf(type, span);
   // RESP2 flattens pairs into one array.
   const isNested = header === "nested" || (header === "pairs" && out.protocol === 3);
@@ -61,10 +61,10 @@ export function all(
   type: Type,
   part?: Part,
   header?: "map" | "set",
-): { plan: Planner; decoder: OperationDecoder } {
-  const reply = (out: ReplyWriter, result: Result): void =>
-    writeMembers(out, type === Type.set ? inRedisOrder(result as Span) : result, type, part, header);
-  const of = (key: Key): Operation => ({
+): { plan: Planner; decoder: OperationDecoder<Span> } {
+  const reply = (out: ReplyWriter, result: Span): void =>
+    writeMembers(out, type === Type.set ? inRedisOrder(result) : result, type, part, header);
+  const of = (key: Key): OperationOf<"members"> => ({
     code: Code.members,
     keys: [key],
     values: [],
@@ -90,7 +90,7 @@ export function remove(type: Type): Planner {
 export function has(type: Type): Planner {
   return ([, key, name]) =>
     planOfOne(operation(Code.hasMembers, [key!], { flags: type, names: [name!] }), (out, result) =>
-      out.integer((result as readonly number[])[0]!),
+      out.integer(result[0]!),
     );
 }
 
@@ -105,12 +105,12 @@ export function random(type: Type, word?: string): Planner {
   return (args, _nowMs, _ring, runtime) => {
     const [, key, given, option] = args;
     if (word === undefined && option !== undefined) return syntaxError;
-    const pick = (count: number, write: (out: ReplyWriter, result: Result) => void): Plan => {
+    const pick = (count: number, write: (out: ReplyWriter, members: Span) => void): Plan => {
       const seed = runtime.random();
       return planOfOne(operation(Code.randomMembers, [key!], { flags: type, count, seed }), write);
     };
     if (given === undefined) {
-      return pick(1, (out, result) => writeFirstName(out, result as Span, type));
+      return pick(1, (out, result) => writeFirstName(out, result, type));
     }
     const count = integerOf(given);
     if (count === undefined) return notAnInteger;
@@ -151,16 +151,16 @@ export function scan(type: Type): Planner {
     const column = options.hasValues ? undefined : Buffer.from("name");
     const page = operation(Code.scanMembers, [key], { flags: type, cursor, count, pattern, column });
     return planOfOne(page, (out, result) => {
-      const [next, found] = result as [number, Span];
+      const { cursor: next, members: found } = memberPageTuple.decode(result);
       writePage(out, String(next), found, type, options.hasValues);
     });
   };
 }
 
-function writePage(out: ReplyWriter, next: string, found: Result, type: Type, hasValues = true): void {
+function writePage(out: ReplyWriter, next: string, found: Span, type: Type, hasValues = true): void {
   out.array(2);
   out.text(next);
-  if (type === Type.set) writeMembers(out, inRedisOrder(found as Span), type);
+  if (type === Type.set) writeMembers(out, inRedisOrder(found), type);
   else writeMembers(out, found, type, hasValues ? "texts" : "name");
 }
 

@@ -4,7 +4,6 @@ import { inRedisOrder } from "../../../engine/keyspace/integer-sets.ts";
 import { Code, operation } from "../../../engine/keyspace/operation.ts";
 import { countOf, PackedCursor } from "../../../engine/keyspace/packed.ts";
 import { aggregateFlag, storeEventOf } from "../../../engine/operations/types/combining.ts";
-import type { Result } from "../../../engine/results/result.ts";
 import { Type } from "../../../storage/extension.ts";
 import type { Span } from "../../../storage/span.ts";
 import type { Call, Handler } from "../../execution/call.ts";
@@ -56,15 +55,15 @@ function resultTypeOf({ aggregate }: Combining): Type {
   return aggregate === undefined ? Type.set : Type.sortedSet;
 }
 
-function write(out: ReplyWriter, request: Combining, result: Result): void {
+function write(out: ReplyWriter, request: Combining, result: Span | number): void {
   if (request.refusal !== undefined) out.error(request.refusal);
-  else if (request.to !== undefined) out.integer(result as number);
+  else if (typeof result === "number") out.integer(result);
   else {
-    const count = countOf(resultTypeOf(request), result as Span);
+    const count = countOf(resultTypeOf(request), result);
     if (request.countMax !== undefined) out.integer(Math.min(count, request.countMax));
     else {
       writeHeader(out, request, count);
-      writePage(out, request, result as Span);
+      writePage(out, request, result);
     }
   }
 }

@@ -116,7 +116,7 @@ function* setInChunks(set: Operation): Steps<Result> {
   if ((flags & ~FieldFlag.keepExpiry) !== 0) {
     const names = values.filter((_, i) => i % 2 === 0);
     const found = yield* byValues(operation(Code.hasMembers, set.keys, { flags: Type.hash, names }));
-    if (!meetsCondition(found as number[], flags)) return 0;
+    if (!meetsCondition(found, flags)) return 0;
   }
   yield* byValues({ ...set, flags: flags & FieldFlag.keepExpiry });
   return 1;

@@ -1,7 +1,7 @@
 /** HEXPIRE and related commands: expiry of hash fields, as in Redis 7.4. */
 
 import { Code, operation } from "../../../engine/keyspace/operation.ts";
-import { persists } from "../../../engine/operations/types/field-expiry.ts";
+import { fieldExpiriesOf, persists } from "../../../engine/operations/types/field-expiry.ts";
 import { asTime, ExpireFlag } from "../../../engine/operations/types/keys.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
@@ -86,9 +86,8 @@ function expiry(isTime: boolean, unitMs: 1 | 1_000): Planner {
   return (args) => {
     const fields = fieldsAt(args, 2);
     if (typeof fields === "string") return refusedOfHash(args[1]!, fields);
-    const asked = operation(Code.hashExpiry, [args[1]!], { flags: isTime ? asTime : 0, fields });
-    return planOfOne(asked, (out, result) => {
-      const all = result as readonly number[];
+    const asked = fieldExpiriesOf(args[1]!, fields, isTime ? asTime : 0);
+    return planOfOne(asked, (out, all) => {
       out.array(all.length);
       for (const ms of all) out.integer(ms < 0 ? ms : Math.ceil(ms / unitMs));
     });

@@ -138,7 +138,7 @@ export const hashCommands = defineCommands("hash", {
     keys: [keyAt(1, "RO")],
     plan: ([, key, field]) =>
       planOfOne(operation(Code.hashLength, [key!], { field: field! }), (out, length) =>
-        out.integer((length as number | null) ?? 0),
+        out.integer(length ?? 0),
       ),
   },
   hincrby: {

@@ -1,6 +1,7 @@
 /** Commands on HyperLogLogs. Elements are hashed at the client's node, so only register updates travel to the owner. */
 
-import { Code, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
+import type { OperationOf } from "../../../engine/keyspace/operation.ts";
+import { Code, ofKey, operation } from "../../../engine/keyspace/operation.ts";
 import { denseBytes } from "../../../engine/operations/hyperloglog/format.ts";
 import {
   applyUpdates,
@@ -10,7 +11,7 @@ import {
   updatesOf,
 } from "../../../engine/operations/hyperloglog/registers.ts";
 import { Union } from "../../../engine/operations/hyperloglog/sketches.ts";
-import { type Span, spanOf } from "../../../storage/span.ts";
+import { spanOf } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
@@ -18,7 +19,7 @@ import { ask, askEach, type Steps, stepwise } from "../../execution/steps.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { chunksOf, isLong, isOneOperation } from "./chunked/chunked.ts";
 
-function addition(key: Buffer, updates: Buffer): Operation {
+function addition(key: Buffer, updates: Buffer): OperationOf<"sketchAdd"> {
   return operation(Code.sketchAdd, [key], { updates });
 }
 
@@ -30,7 +31,7 @@ function* addMany(call: Call): Steps {
     applyUpdates(registers, updatesOf(chunk.map(({ buffer }) => buffer)));
     yield;
   }
-  const hasChanged = yield* ask<number>(addition(args[1]!, updatesFor(registers)));
+  const hasChanged = yield* ask(addition(args[1]!, updatesFor(registers)));
   call.out.integer(hasChanged);
 }
 
@@ -41,7 +42,7 @@ const count: Planner = ([, ...keys], _nowMs, ring, _runtime, session) => {
   if (!isOneOperation(keys, ring)) return undefined;
   return planOfOne(operation(Code.sketchUnion, keys), (out, sketch) => {
     const union = new Union();
-    union.add((sketch as Span).buffer);
+    union.add(sketch.buffer);
     out.integer(estimate(union.registers));
   });
 };
@@ -49,7 +50,7 @@ const count: Planner = ([, ...keys], _nowMs, ring, _runtime, session) => {
 function* unionOf(keys: readonly Buffer[]): Steps<Union> {
   const union = new Union();
   const reads = keys.map((key) => ofKey(Code.sketchUnion, key));
-  yield* askEach<Span>(reads, denseBytes, ({ buffer }) => union.add(buffer));
+  yield* askEach(reads, denseBytes, ({ buffer }) => union.add(buffer));
   return union;
 }
 

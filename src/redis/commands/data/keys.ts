@@ -2,7 +2,9 @@
 
 import { Code, type CodeOf, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
 import { asTime, ExpireFlag } from "../../../engine/operations/types/keys.ts";
-import type { Result, Word } from "../../../engine/results/result.ts";
+import type { Result } from "../../../engine/results/result.ts";
+import type { Inspection } from "../../../engine/results/tuples.ts";
+import { inspectTuple } from "../../../engine/results/tuples.ts";
 import { clientKey, storedKey } from "../../../storage/databases.ts";
 import { typeNameOf } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
@@ -84,11 +86,11 @@ const inSeconds = (ms: number): number => Math.floor((ms + 500) / 1_000);
 const noIdleTime =
   "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 
-/** Replies with field `i` of an entry's metadata. The key is the argument after the subcommand. */
-function inspected(i: number): Planner {
+/** Replies with one field of an entry's metadata. The key is the argument after the subcommand. */
+function inspected(field: keyof Inspection): Planner {
   return ([, , key]) =>
     planOfOne(ofKey(Code.inspect, key!), (out, result) =>
-      writeResult(out, result === null ? null : (result as readonly Result[])[i]!),
+      writeResult(out, result === null ? null : inspectTuple.decode(result)[field]),
     );
 }
 
@@ -144,7 +146,7 @@ export const keyCommands = defineCommands("generic", {
     keys: [keyAt(1, "RO")],
     plan: ([, key]) =>
       planOfOne(ofKey(Code.inspect, key!), (out, result) =>
-        out.simple(result === null ? "none" : typeNameOf((result as readonly number[])[3]!)),
+        out.simple(result === null ? "none" : typeNameOf(inspectTuple.decode(result).type)),
       ),
   },
   expire: {
@@ -258,7 +260,7 @@ export const keyCommands = defineCommands("generic", {
     plan: ([, , key]) =>
       planOfOne(ofKey(Code.encoding, key!), (out, result) => {
         if (result === null) out.null();
-        else out.text((result as Word).word);
+        else out.text(result.word);
       }),
   },
   "object|freq": {
@@ -270,7 +272,7 @@ export const keyCommands = defineCommands("generic", {
     categories: "keyspace read slow",
     tips: "nondeterministic_output",
     keys: [keyAt(2, "RO")],
-    plan: inspected(1),
+    plan: inspected("frequency"),
   },
   "object|idletime": {
     summary: "Not available: idle time is not tracked",
@@ -318,7 +320,7 @@ export const keyCommands = defineCommands("generic", {
         if (samples === undefined) return notAnInteger;
         if (samples < 0n) return syntaxError;
       }
-      return inspected(2)(args, nowMs, ring, runtime);
+      return inspected("memoryBytes")(args, nowMs, ring, runtime);
     },
   },
 });

@@ -1,6 +1,7 @@
 /** Commands on the whole keyspace. They visit every partition, local or remote. */
 
 import type { RingcacheError } from "../../../base/errors.ts";
+import type { OperationOf, ResultOf } from "../../../engine/keyspace/operation.ts";
 import { atomicBatchOf, type Operation } from "../../../engine/keyspace/operation.ts";
 import {
   clearAll,
@@ -10,7 +11,16 @@ import {
   sizeOf,
   withoutUnrestorable,
 } from "../../../engine/operations/databases.ts";
-import { detached, type Result, resultSizeBytes } from "../../../engine/results/result.ts";
+import type { Failure } from "../../../engine/results/result.ts";
+import {
+  detached,
+  failureErrorOf,
+  isFailure,
+  type Result,
+  resultSizeBytes,
+  succeeded,
+} from "../../../engine/results/result.ts";
+import { scanTuple } from "../../../engine/results/tuples.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { clientAddress } from "../../../net/addresses.ts";
 import { slotCount } from "../../../ring/partition-map/slots.ts";
@@ -23,7 +33,7 @@ import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { isolated } from "../../execution/isolation.ts";
 import { type Ended, executeAtomicBatch } from "../../execution/multi-key.ts";
-import { type Steps, stepwise } from "../../execution/steps.ts";
+import { runAll, type Steps, stepwise } from "../../execution/steps.ts";
 import { longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import { ReplyWriter } from "../../resp/writer.ts";
 
@@ -49,7 +59,11 @@ const keysBytesMax = 64 * 1024 * 1024;
 const scanBytesMax = 1024 * 1024;
 
 /** Executes an operation on one partition and passes the result to `next`. An error fails the call instead. */
-type Ask = (partition: number, what: Operation, next: (result: Result) => void) => void;
+type Ask = <R extends Result>(
+  partition: number,
+  what: Operation<R | Failure>,
+  next: (result: R) => void,
+) => void;
 
 /**
  * Visits the partitions, a few at a time. `visit` sends operations to its partition with `ask`, and calls
@@ -71,15 +85,20 @@ function overPartitions(
   };
   const ask: Ask = (partition, what, next) => {
     if (failed) return;
-    const ended: Ended = (error, [result]) => {
-      if (error !== undefined) fail(error);
-      // Continue in a separate chunk, because a local partition replies synchronously.
-      else if (!failed) {
-        const own = detached(result!);
-        call.work(() => next(own));
-      }
-    };
-    executeAtomicBatch(call, [what], ended, partition);
+    executeAtomicBatch(
+      call,
+      [what],
+      (error, [result]) => {
+        if (error !== undefined) fail(error);
+        else if (isFailure(result)) fail(failureErrorOf(result));
+        // Continue in a separate chunk, because a local partition replies synchronously.
+        else if (!failed) {
+          const own = detached(result);
+          call.work(() => next(own));
+        }
+      },
+      partition,
+    );
   };
   const begin = (): void => {
     if (begun === count) return;
@@ -124,7 +143,13 @@ function visible(
 }
 
 /** Leaves out unrestorable entries: a tool that copies the listed keys loses their tags, so nothing would invalidate the copies. */
-function pageOf(call: Call, cursor: number, count: number, pattern?: Buffer, type?: number): Operation {
+function pageOf(
+  call: Call,
+  cursor: number,
+  count: number,
+  pattern?: Buffer,
+  type?: number,
+): OperationOf<"scan"> {
   return withoutUnrestorable(scanOf(call.database, cursor, count, pattern, type));
 }
 
@@ -142,7 +167,7 @@ function keys(call: Call): void {
     (partition, ask, done) => {
       const from = (cursor: number): void =>
         ask(partition, pageOf(call, cursor, entriesPerPage, pattern), (result) => {
-          const [next, some] = result as [number, Span[]];
+          const { cursor: next, keys: some } = scanTuple.decode(result);
           if (call.ended) return;
           const own = visible(call, some, pattern);
           for (const { bytes, from, to } of own) found.bulkOf(bytes, from, to);
@@ -237,11 +262,15 @@ function* scanFrom(
     if (partitions.length === 0) return undefined;
     if (left <= 0) return partitions[0]! * cursorFactor + cursor;
     const asked = Math.ceil(Math.min(left, entriesPerPage));
-    const pages = (yield partitions.map((one, i) =>
-      atomicBatchOf([pageOf(call, i === 0 ? cursor : 0, asked, pattern, type), sizeOf(call.database)], one),
-    )) as [[next: number, keys: Span[]], entries: number][];
+    const pages = yield* runAll(
+      partitions.map((one, i) =>
+        atomicBatchOf([pageOf(call, i === 0 ? cursor : 0, asked, pattern, type), sizeOf(call.database)], one),
+      ),
+    );
     let entriesMax = 1;
-    for (const [i, [[next, keys], entries]] of pages.entries()) {
+    for (const [i, [page, size]] of pages.entries()) {
+      const { cursor: next, keys } = scanTuple.decode(succeeded(page));
+      const entries = succeeded(size);
       const shown = matchesNothing ? [] : visible(call, keys, pattern);
       for (const key of shown) found.push(key);
       foundBytes += resultSizeBytes(shown);
@@ -274,7 +303,7 @@ function dbsize(call: Call): void {
     ownPartitionsOf(call),
     (partition, ask, done) =>
       ask(partition, sizeOf(call.database), (entries) => {
-        sum += entries as number;
+        sum += entries;
         done();
       }),
     () => call.integer(sum),
@@ -340,9 +369,9 @@ function randomkey(call: Call): void {
       call.null();
       return;
     }
-    const ended: Ended = (error, [page]) => {
+    const ended: Ended<readonly [ResultOf<"scan">]> = (error, [page]) => {
       if (error !== undefined) return call.fail(error);
-      const [next, found] = page as [number, Span[]];
+      const { cursor: next, keys: found } = scanTuple.decode(succeeded(page));
       if (found.length > 0) call.bulk(found[Math.floor(runtime.random() * found.length)]!.buffer);
       else call.work(() => (next < cursorEnd ? from(i, next) : from(i + 1, 0)));
     };

@@ -1,9 +1,9 @@
 /** Commands on lists. Blocking commands are not supported. */
 
-import { Code, type CodeOf, operation } from "../../../engine/keyspace/operation.ts";
+import { Code, operation } from "../../../engine/keyspace/operation.ts";
 import { PackedCursor } from "../../../engine/keyspace/packed.ts";
 import { ListFlag } from "../../../engine/operations/types/lists.ts";
-import type { Result } from "../../../engine/results/result.ts";
+import { poppedTuple } from "../../../engine/results/tuples.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerMin, integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";
@@ -40,7 +40,7 @@ function pop(command: string, flags: number): Planner {
     const count = given === undefined ? 1n : integerOf(given);
     if (count === undefined || count < 0n) return notPositive;
     return planOfOne(operation(Code.listTake, [key!], { flags, count: Number(count) }), (out, result) => {
-      const members = (result as readonly [number, Span] | null)?.[1];
+      const members = result === null ? undefined : poppedTuple.decode(result).members;
       if (given !== undefined) writeTaken(out, members, flags);
       else if (members === undefined) out.null();
       else writeFirstName(out, members, Type.list);
@@ -56,11 +56,11 @@ function writeTaken(out: ReplyWriter, members: Span | undefined, flags: number):
 
 /** A command whose key is followed by two indexes. */
 const ranks =
-  (code: CodeOf<"listRange" | "listTrim">, write?: (out: ReplyWriter, result: Result) => void): Planner =>
+  (plan: (key: Buffer, range: { first: number; last: number }) => Plan): Planner =>
   ([, key, from, to]) => {
     const [first, last] = [numberOf(from!), numberOf(to!)];
     if (first === undefined || last === undefined) return notAnInteger;
-    return planOfOne(operation(code, [key!], { first, last }), write);
+    return plan(key!, { first, last });
   };
 
 /** A command whose key is followed by an index. The key is checked before the index is validated. */
@@ -112,7 +112,7 @@ const find: Planner = (args) => {
     element: args[2]!,
   });
   if (given.COUNT !== undefined) return planOfOne(asked);
-  return planOfOne(asked, (out, found) => writeResult(out, (found as readonly number[])[0] ?? null));
+  return planOfOne(asked, (out, found) => writeResult(out, found[0] ?? null));
 };
 
 const zeroRank =
@@ -144,7 +144,7 @@ const moveAcrossPartitions = stepwise(function* (call) {
   const [, from, to] = call.args as [Buffer, Buffer, Buffer];
   const flags = directionOf(call.args)!;
   const end = (flags & last) === 0 ? 0 : -1;
-  const value = firstOf(yield* ask<Span>(operation(Code.listRange, [from], { first: end, last: end })));
+  const value = firstOf(yield* ask(operation(Code.listRange, [from], { first: end, last: end })));
   if (value === undefined) return call.out.null();
   yield* ask(operation(Code.listPush, [to], { flags: (flags & toLast) === 0 ? 0 : last, elements: [value] }));
   yield* ask(operation(Code.listTake, [from], { flags: flags & last, count: 1 }));
@@ -228,7 +228,11 @@ export const listCommands = defineCommands("list", {
     flags: "readonly",
     categories: "read list slow",
     keys: [keyAt(1, "RO access")],
-    plan: ranks(Code.listRange, (out, result) => writeMembers(out, result, Type.list)),
+    plan: ranks((key, range) =>
+      planOfOne(operation(Code.listRange, [key], range), (out, result) =>
+        writeMembers(out, result, Type.list),
+      ),
+    ),
   },
   ltrim: {
     summary: "Keeps only the list items between two positions",
@@ -237,7 +241,7 @@ export const listCommands = defineCommands("list", {
     flags: "write",
     categories: "write list slow",
     keys: [keyAt(1, "RW delete")],
-    plan: ranks(Code.listTrim),
+    plan: ranks((key, range) => planOfOne(operation(Code.listTrim, [key], range))),
   },
   lindex: {
     summary: "Reads the list item at a position",
@@ -249,7 +253,7 @@ export const listCommands = defineCommands("list", {
     plan: rank(
       (key, at) =>
         planOfOne(operation(Code.listRange, [key], { first: at, last: at }), (out, result) =>
-          writeFirstName(out, result as Span, Type.list),
+          writeFirstName(out, result, Type.list),
         ),
       (out) => out.null(),
     ),

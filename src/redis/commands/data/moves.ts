@@ -14,13 +14,13 @@ import {
 } from "../../../engine/keyspace/operation.ts";
 import { foundOf, putOf, storedOf } from "../../../engine/operations/types/entries.ts";
 import { type Events, labelOf } from "../../../engine/operations/types/label.ts";
-import type { Result } from "../../../engine/results/result.ts";
+import type { Failure, Result } from "../../../engine/results/result.ts";
 import { Flag, isLarge, typeOf } from "../../../storage/extension.ts";
 import type { Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import type { Plan } from "../../execution/plan.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
-import { ask, checked, type Steps, stepwise } from "../../execution/steps.ts";
+import { ask, checked, run, type Steps, stepwise } from "../../execution/steps.ts";
 import { keyAt } from "../../registry/command-metadata.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { syntaxError, wordOf } from "../../resp/numbers.ts";
@@ -59,15 +59,15 @@ function copyOptions(args: readonly Buffer[]): { replaces: boolean } | string {
 function* copyPages(source: Collection, to: Destination, onlyIfNew: boolean): Steps<boolean> {
   if (onlyIfNew && (yield* ask(ofKey(Code.exists, to.key))) === 1) return false;
   const replacement = replacementOf(to);
-  yield* eachPage(source, yield* ask<number>(countMembers(source)), replacement.add);
+  yield* eachPage(source, yield* ask(countMembers(source)), replacement.add);
   yield* replacement.finish();
   return true;
 }
 
 /** Executes the write with other keyspace notifications. */
-function* labelled(write: Operation, events: Events): Steps<Result> {
-  const [result] = (yield atomicBatchOf([write, labelOf(write, events)])) as readonly Result[];
-  return yield* checked(result!);
+function* labelled<R extends Result>(write: Operation<R | Failure>, events: Events): Steps<R> {
+  const [result] = yield* run(atomicBatchOf([write, labelOf(write, events)]));
+  return yield* checked(result);
 }
 
 /** Copies the entry with all of its metadata. Returns whether the destination was written, or undefined without a source. */

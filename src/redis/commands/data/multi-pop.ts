@@ -2,18 +2,23 @@
  * LMPOP and ZMPOP: count key [key ...] end [COUNT count]. They pop members from the first of the collections
  * that exists.
  */
-import { type CodeOf, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+
+import type { Operation, OperationOf } from "../../../engine/keyspace/operation.ts";
+import { type CodeOf, operation } from "../../../engine/keyspace/operation.ts";
 import { touchedMax } from "../../../engine/operations/types/large.ts";
-import { isOverLimit, type Result } from "../../../engine/results/result.ts";
+import { isOverLimit } from "../../../engine/results/result.ts";
+import type { PoppedTuple } from "../../../engine/results/tuples.ts";
+import { poppedTuple } from "../../../engine/results/tuples.ts";
 import { clientKey } from "../../../storage/databases.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";
 import type { Handler } from "../../execution/call.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
-import { checked, stepwise } from "../../execution/steps.ts";
+import type { Steps } from "../../execution/steps.ts";
+import { checked, run, stepwise } from "../../execution/steps.ts";
 import { syntaxError, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
-import { type Chunking, escalating } from "./chunked/chunked.ts";
+import { escalating } from "./chunked/chunked.ts";
 
 interface MultiPopOptions {
   /** A multi-key operation whose flags select the end. */
@@ -21,7 +26,7 @@ interface MultiPopOptions {
   /** Maps each keyword for an end to the operation's flags. */
   readonly ends: Readonly<Record<string, number>>;
   /** Takes over when the operation on one key exceeds a limit. */
-  readonly inChunks?: Chunking["execute"];
+  readonly inChunks?: (pop: Operation) => Steps<PoppedTuple>;
   write(out: ReplyWriter, members: Span, flags: number): void;
 }
 
@@ -32,16 +37,16 @@ interface PopRequest {
 }
 
 export function multiPop(options: MultiPopOptions): { readonly plan: Planner; readonly across: Handler } {
-  const takeOf = ({ keys, flags, count }: PopRequest): Operation =>
+  const takeOf = ({ keys, flags, count }: PopRequest): OperationOf<"listTake" | "sortedPop"> =>
     operation(options.code, keys, { flags, count });
-  const write = (out: ReplyWriter, { keys, flags }: PopRequest, result: Result): void => {
+  const write = (out: ReplyWriter, { keys, flags }: PopRequest, result: PoppedTuple | null): void => {
     if (result === null) {
       out.nullArray();
       return;
     }
-    const [which, members] = result as readonly [number, Span];
+    const { keyIndex, members } = poppedTuple.decode(result);
     out.array(2);
-    out.bulk(clientKey(keys[which]!));
+    out.bulk(clientKey(keys[keyIndex]!));
     options.write(out, members, flags);
   };
   return {
@@ -58,13 +63,12 @@ export function multiPop(options: MultiPopOptions): { readonly plan: Planner; re
       const request = read(call.args, options.ends) as PopRequest;
       for (const key of request.keys) {
         const one = { ...request, keys: [key] };
-        let result = yield takeOf(one);
+        let result = yield* run(takeOf(one));
         if (result === null) continue;
         if (isOverLimit(result) && options.inChunks !== undefined) {
-          result = yield* options.inChunks(takeOf(one), call);
+          result = yield* options.inChunks(takeOf(one));
         }
-        yield* checked(result);
-        write(call.out, one, result);
+        write(call.out, one, yield* checked(result));
         return;
       }
       call.out.nullArray();

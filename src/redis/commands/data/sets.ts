@@ -1,11 +1,11 @@
 /** Commands on sets. */
 
+import type { OperationOf, SuccessesOf } from "../../../engine/keyspace/operation.ts";
 import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
 import { Aggregate, Combination } from "../../../engine/operations/types/combine.ts";
-import { isFailure, type Result } from "../../../engine/results/result.ts";
+import { isFailure } from "../../../engine/results/result.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
-import type { Span } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { executeAtomicBatch } from "../../execution/multi-key.ts";
@@ -26,7 +26,7 @@ const pop: Planner = (args, _nowMs, _ring, runtime) => {
   if (count === undefined || count < 0n) return notPositive;
   const take = operation(Code.setPop, [key!], { count: Number(count), seed: runtime.random() });
   return planOfOne(take, (out, result) => {
-    if (given === undefined) writeFirstName(out, result as Span, Type.set);
+    if (given === undefined) writeFirstName(out, result, Type.set);
     else writeMembers(out, result, Type.set, "name", "set");
   });
 };
@@ -40,16 +40,20 @@ const move: Planner = ([, from, to, name], _nowMs, ring) => {
 function moveAcrossPartitions(call: Call): void {
   const [, from, to, name] = call.args as [Buffer, Buffer, Buffer, Buffer];
   const given = { flags: Type.set, names: [name] };
-  const ask = (operations: readonly Operation[], then: (results: readonly Result[]) => void): void =>
+  const ask = <const Parts extends readonly Operation[]>(
+    operations: Parts,
+    then: (results: SuccessesOf<Parts>) => void,
+  ): void =>
     executeAtomicBatch(call, operations, (error, results) => {
       const failed = results.find(isFailure);
       if (error !== undefined) call.fail(error);
       else if (failed !== undefined) call.error(failed.failure);
-      else then(results);
+      else then(results as SuccessesOf<Parts>);
     });
-  const count = (key: Buffer): Operation => operation(Code.countMembers, [key], { flags: Type.set });
+  const count = (key: Buffer): OperationOf<"countMembers"> =>
+    operation(Code.countMembers, [key], { flags: Type.set });
   ask([operation(Code.hasMembers, [from], given), count(from)], ([has, members]) => {
-    const isMember = (has as readonly number[])[0] === 1;
+    const isMember = has[0] === 1;
     if (members === 0) call.integer(0);
     // As in Redis, the destination's type is checked first.
     else if (!isMember) ask([count(to)], () => call.integer(0));

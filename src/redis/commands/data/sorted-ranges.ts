@@ -8,10 +8,10 @@ import {
   layouts,
   operation,
 } from "../../../engine/keyspace/operation.ts";
-import { RangeFlag } from "../../../engine/operations/types/sorted-ranges.ts";
-import type { Result } from "../../../engine/results/result.ts";
+import { packedIn, RangeFlag } from "../../../engine/operations/types/sorted-ranges.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerOf, smallIntegerAt } from "../../../storage/integer.ts";
+import type { Span } from "../../../storage/span.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { countedKeys, keyAt } from "../../registry/command-metadata.ts";
@@ -84,7 +84,7 @@ function range(kind: number, direction: number, isStored = false): Planner {
 }
 
 /** A range of ranks without options. */
-function rankDecoder(flags: number): OperationDecoder {
+function rankDecoder(flags: number): OperationDecoder<Span | number> {
   return {
     operation(key, request) {
       if (request.argc !== 4) return undefined;
@@ -103,9 +103,9 @@ function rankDecoder(flags: number): OperationDecoder {
   };
 }
 
-function writeRange(out: ReplyWriter, members: Result, isReverse: boolean, withScores: boolean): void {
+function writeRange(out: ReplyWriter, members: Span | number, isReverse: boolean, withScores: boolean): void {
   const part = withScores ? "both" : "name";
-  writeMembers(out, members, Type.sortedSet, part, withScores ? "pairs" : "array", isReverse);
+  writeMembers(out, packedIn(members), Type.sortedSet, part, withScores ? "pairs" : "array", isReverse);
 }
 
 interface RangeOptions {
@@ -169,7 +169,7 @@ function pop(direction: number): Planner {
     const take = operation(Code.sortedTake, [key!], { flags: direction, min: 0, max: last, ...noLimit });
     return planOfOne(take, (out, result) => {
       const header = text === undefined ? "array" : "pairs";
-      writeMembers(out, result, Type.sortedSet, "both", header, direction === reverse);
+      writeMembers(out, packedIn(result), Type.sortedSet, "both", header, direction === reverse);
     });
   };
 }

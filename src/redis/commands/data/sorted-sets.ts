@@ -1,14 +1,15 @@
 /** Commands on sorted sets, except for ranges and combinations. */
 
+import type { ResultOf } from "../../../engine/keyspace/operation.ts";
 import { Code, operation } from "../../../engine/keyspace/operation.ts";
 import { scoreAt, scoreBytes, writeScore } from "../../../engine/keyspace/packed.ts";
 import { AddFlag } from "../../../engine/operations/types/sorted-sets.ts";
-import { isFailure, type Result } from "../../../engine/results/result.ts";
+import { isFailure, succeeded } from "../../../engine/results/result.ts";
 import { Type } from "../../../storage/extension.ts";
 import { allocate, Span, spanOf } from "../../../storage/span.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";
 import type { Plan } from "../../execution/plan.ts";
-import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { type Planner, planOfAll, planOfOne } from "../../execution/reply-plan.ts";
 import { keyAt } from "../../registry/command-metadata.ts";
 import { floatOf, notAFloat, smallFloatAt, syntaxError, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
@@ -19,12 +20,9 @@ import { random, remove, scan, size } from "./collections.ts";
 const decodedNameBytesMax = 1_024;
 
 /** Writes the result's score, or null. */
-function writeScoreOf(out: ReplyWriter, result: Result): void {
-  if (result === null) out.null();
-  else {
-    const { bytes, from } = result as Span;
-    out.double(scoreAt(bytes, from));
-  }
+function writeScoreOf(out: ReplyWriter, result: Span | number | null): void {
+  if (result instanceof Span) out.double(scoreAt(result.bytes, result.from));
+  else out.null();
 }
 
 const options: Readonly<Record<string, number>> = {
@@ -93,20 +91,20 @@ function rank(command: string, isReverse: boolean): Planner {
     const asked = operation(Code.sortedRank, [key!], { flags: isReverse ? 1 : 0, name: name! });
     if (option === undefined) return planOfOne(asked);
     if (wordOf(option) !== "WITHSCORE") return syntaxError;
-    return {
-      operations: [asked, operation(Code.sortedScores, [key!], { names: [name!] })],
-      reply: writeRankAndScore,
-    };
+    return planOfAll([asked, operation(Code.sortedScores, [key!], { names: [name!] })], writeRankAndScore);
   };
 }
 
-function writeRankAndScore(out: ReplyWriter, [place, scores]: readonly Result[]): void {
+function writeRankAndScore(
+  out: ReplyWriter,
+  [place, scores]: readonly [ResultOf<"sortedRank">, ResultOf<"sortedScores">],
+): void {
   if (place === null) out.nullArray();
-  else if (isFailure(place!)) out.error(place.failure);
+  else if (isFailure(place)) out.error(place.failure);
   else {
     out.array(2);
-    out.integer(place as number);
-    writeScoreOf(out, (scores as readonly Result[])[0]!);
+    out.integer(place);
+    writeScoreOf(out, succeeded(scores)[0]!);
   }
 }
 
@@ -158,7 +156,7 @@ export const sortedSetCommands = defineCommands("sorted-set", {
     keys: [keyAt(1, "RO access")],
     plan: ([, key, name]) =>
       planOfOne(operation(Code.sortedScores, [key!], { names: [name!] }), (out, scores) =>
-        writeScoreOf(out, (scores as readonly Result[])[0]!),
+        writeScoreOf(out, scores[0]!),
       ),
   },
   zmscore: {
@@ -169,8 +167,7 @@ export const sortedSetCommands = defineCommands("sorted-set", {
     categories: "read sortedset fast",
     keys: [keyAt(1, "RO access")],
     ...variadic(([, key, ...names]) =>
-      planOfOne(operation(Code.sortedScores, [key!], { names }), (out, scores) => {
-        const all = scores as readonly Result[];
+      planOfOne(operation(Code.sortedScores, [key!], { names }), (out, all) => {
         out.array(all.length);
         for (const score of all) writeScoreOf(out, score);
       }),

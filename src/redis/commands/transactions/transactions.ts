@@ -1,7 +1,9 @@
 /** MULTI, WATCH and the other commands that manage a connection's transaction. */
 
+import type { ResultOf } from "../../../engine/keyspace/operation.ts";
 import { Code, ofKey } from "../../../engine/keyspace/operation.ts";
-import type { Result } from "../../../engine/results/result.ts";
+import type { Failure } from "../../../engine/results/result.ts";
+import { isFailure } from "../../../engine/results/result.ts";
 import type { Call } from "../../execution/call.ts";
 import { clusterRefusal } from "../../execution/cluster-refusal.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
@@ -55,14 +57,20 @@ function watch(call: Call): void {
   cleanups.set(session, cleanup);
   session.cleanups.add(cleanup);
   let count = 0;
-  const each = (versions: Result): void => {
+  let failure: Failure | undefined;
+  const each = (versions: ResultOf<"watch">): void => {
     const key = args[++count]!;
     if (watched.get(session) !== known) return;
-    known.add(key, versions as number[]);
+    if (isFailure(versions)) failure = versions;
+    else known.add(key, versions);
     session.watchedBytes = known.sizeBytes;
   };
   const asked = forEachKey(args, (key) => ofKey(Code.watch, key));
-  eachResult(call, asked, each, (error) => (error === undefined ? call.ok() : call.fail(error)));
+  eachResult(call, asked, each, (error) => {
+    if (error !== undefined) call.fail(error);
+    else if (failure !== undefined) call.error(failure.failure);
+    else call.ok();
+  });
 }
 
 /** How many keys a connection watches. */

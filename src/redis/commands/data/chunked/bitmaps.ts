@@ -2,6 +2,8 @@
  * Chunked forms of the operations that scan bitmaps. Only BITOP writes, and it stores its result in a single
  * operation.
  */
+
+import type { OperationOf } from "../../../../engine/keyspace/operation.ts";
 import {
   Code,
   type CodeOf,
@@ -19,11 +21,10 @@ import {
   scannedBytesMax,
 } from "../../../../engine/operations/bitmaps/bit-ranges.ts";
 import type { Result } from "../../../../engine/results/result.ts";
-import type { Span } from "../../../../storage/span.ts";
 import { ask, askEach, type Steps } from "../../../execution/steps.ts";
 import type { Chunking } from "./chunked.ts";
 
-function* partsOf(scan: Operation, [first, end]: BitRange): Generator<Operation> {
+function* partsOf(scan: Operation, [first, end]: BitRange): Generator<OperationOf<"countBits" | "findBit">> {
   const flags = scan.flags | BitFlag.inBits | BitFlag.hasEnd;
   const code = scan.code as CodeOf<"countBits" | "findBit">;
   for (let from = first; from < end; from += 8 * scannedBytesMax)
@@ -36,7 +37,7 @@ function* partsOf(scan: Operation, [first, end]: BitRange): Generator<Operation>
 
 /** The range if it needs several operations. The value may have changed since the first attempt. */
 function* longRangeOf(scan: Operation): Steps<BitRange | undefined> {
-  const range = bitRangeOf(yield* ask<number>(ofKey(Code.length, scan.keys[0]!.buffer)), scan);
+  const range = bitRangeOf(yield* ask(ofKey(Code.length, scan.keys[0]!.buffer)), scan);
   return range[1] - range[0] > 8 * scannedBytesMax ? range : undefined;
 }
 
@@ -47,7 +48,7 @@ export const bitCounts: Chunking = {
     const range = yield* longRangeOf(scan);
     if (range === undefined) return yield scan;
     let count = 0;
-    for (const part of partsOf(scan, range)) count += yield* ask<number>(part);
+    for (const part of partsOf(scan, range)) count += yield* ask(part);
     return count;
   },
 };
@@ -59,7 +60,7 @@ export const bitSearches: Chunking = {
     const range = yield* longRangeOf(scan);
     if (range === undefined) return yield scan;
     for (const part of partsOf(scan, range)) {
-      const offset = yield* ask<number>(part);
+      const offset = yield* ask(part);
       if (offset >= 0) return offset;
     }
     return notFound(range, scan);
@@ -70,7 +71,7 @@ export const bitSearches: Chunking = {
 export function* combineBitmaps({ keys: [to, ...sources], flags }: Operation): Steps<Result> {
   const lengths: number[] = [];
   const measures = sources.map(({ buffer }) => ofKey(Code.length, buffer));
-  yield* askEach<number>(measures, 1, (length) => lengths.push(length));
+  yield* askEach(measures, 1, (length) => lengths.push(length));
   const longest = lengths.reduce((a, b) => Math.max(a, b));
   yield { holdBytes: longest };
   const combination = new BitCombination(flags, lengths);
@@ -80,9 +81,9 @@ export function* combineBitmaps({ keys: [to, ...sources], flags }: Operation): S
       .filter((_, i) => lengths[i]! > first)
       .map((key) => operation(Code.getRange, [key], range));
     const partBytes = Math.min(longest - first, scannedBytesMax);
-    yield* askEach<Span>(reads, partBytes, ({ buffer }) => combination.add(buffer, first));
+    yield* askEach(reads, partBytes, ({ buffer }) => combination.add(buffer, first));
   }
   const { result } = combination;
-  yield* ask(result.length === 0 ? ofKey(Code.delete, to!.buffer) : setOf(to!.buffer, result));
+  yield* ask<Result>(result.length === 0 ? ofKey(Code.delete, to!.buffer) : setOf(to!.buffer, result));
   return result.length;
 }

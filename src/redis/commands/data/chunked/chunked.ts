@@ -4,6 +4,7 @@ import { Code, type Operation } from "../../../../engine/keyspace/operation.ts";
 import { storedBytesMax } from "../../../../engine/keyspace/packed.ts";
 import { mayChange } from "../../../../engine/operations/execute.ts";
 import { touchedMax } from "../../../../engine/operations/types/large.ts";
+import type { Failure } from "../../../../engine/results/result.ts";
 import { type Result, resultSizeBytes } from "../../../../engine/results/result.ts";
 import type { Span } from "../../../../storage/span.ts";
 import type { Call, Handler } from "../../../execution/call.ts";
@@ -83,6 +84,7 @@ export function isLong(args: readonly Buffer[]): boolean {
 const ofPairs: ReadonlySet<Code> = new Set([Code.hashSet, Code.hashSetExpire, Code.sortedAdd]);
 
 /** Results per member are concatenated, and counts are added up. A push results in the final length. */
+export function byValues<R extends Result>(operation: Operation<R | Failure>): Steps<R>;
 export function* byValues(operation: Operation): Steps<Result> {
   const { code } = operation;
   const writer = mayChange(operation) ? new ChunkWriter() : undefined;

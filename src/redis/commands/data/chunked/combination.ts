@@ -1,12 +1,14 @@
 /** Unions, intersections and differences at the client's node, for inputs that are large or in several partitions. */
-import { atomicBatchOf, Code, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
+
+import type { OperationOf } from "../../../../engine/keyspace/operation.ts";
+import { atomicBatchOf, Code, operation } from "../../../../engine/keyspace/operation.ts";
 import { PackedCursor, scoreAt } from "../../../../engine/keyspace/packed.ts";
 import { Aggregate, aggregated, Combination, weighted } from "../../../../engine/operations/types/combine.ts";
-import type { Result } from "../../../../engine/results/result.ts";
+import { isFailure } from "../../../../engine/results/result.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";
-import { checked, concurrentRequestsMax, type Steps } from "../../../execution/steps.ts";
+import { checked, concurrentRequestsMax, runAll, type Steps } from "../../../execution/steps.ts";
 import { MemberTable } from "./member-table.ts";
 import { type Collection, countMembers, eachPage, type Visit } from "./pages.ts";
 
@@ -55,10 +57,15 @@ export function* inputsOf({ kind, keys, aggregate, weights }: Operands): Steps<I
       ]),
     );
     let holdBytes = 0;
-    for (const [i, results] of ((yield requests) as readonly Result[][]).entries()) {
-      const which = types.length > 1 && typeof results[1] === "number" ? 1 : 0;
-      const count = yield* checked<number>(results[which]!);
-      const members = results[types.length + 1 + which] as Span | undefined;
+    for (const [i, results] of (yield* runAll(requests)).entries()) {
+      const counts = results
+        .slice(0, types.length)
+        .filter((one) => typeof one === "number" || isFailure(one));
+      const which = typeof counts[1] === "number" ? 1 : 0;
+      const count = yield* checked(counts[which]!);
+      // The limit ends the batch before the members of a large input.
+      const whole = results[types.length + 1 + which];
+      const members = whole instanceof Span ? whole : undefined;
       holdBytes += members?.length ?? 0;
       inputs.push({
         key: some[i]!,
@@ -164,13 +171,11 @@ function* sift(
     const some = inputs.slice(from, from + Math.min(from + 2, probedMax));
     const names = left.map(({ name }) => name);
     const probed = some.filter((input) => input.members === undefined);
-    const results = (yield probed.map((input) => probeOf(input, names))) as Result[];
+    const results = [...(yield* runAll(probed.map((input) => probeOf(input, names))))];
     let sifted: (Member | undefined)[] = left;
     for (const input of some) {
       const scores =
-        input.members === undefined
-          ? scoresIn(yield* checked<Found[]>(results.shift()!))
-          : lookUp(call, input, names);
+        input.members === undefined ? scoresIn(yield* checked(results.shift()!)) : lookUp(call, input, names);
       sifted = sifted.map((member, i) => member && next(member, scores[i], input));
     }
     left = sifted.filter((member) => member !== undefined);
@@ -179,7 +184,7 @@ function* sift(
   return left;
 }
 
-function probeOf({ key, type }: Input, names: readonly Span[]): Operation {
+function probeOf({ key, type }: Input, names: readonly Span[]): OperationOf<"hasMembers" | "sortedScores"> {
   return type === Type.set
     ? operation(Code.hasMembers, [key], { flags: type, names })
     : operation(Code.sortedScores, [key], { names });

@@ -3,6 +3,7 @@ import { type Column, columnOf } from "../../../../engine/keyspace/hash-columns.
 import { noBytes } from "../../../../engine/keyspace/limits.ts";
 import { Code, operation } from "../../../../engine/keyspace/operation.ts";
 import { answerBytesMax, answerMembersMax, tooMany } from "../../../../engine/keyspace/packed.ts";
+import { memberPageTuple } from "../../../../engine/results/tuples.ts";
 import { Type } from "../../../../storage/extension.ts";
 import type { Span } from "../../../../storage/span.ts";
 import { ask } from "../../../execution/steps.ts";
@@ -14,7 +15,7 @@ export function hashColumn(column: Column): Chunking {
     isNeeded: () => "maybe",
     *execute({ keys }) {
       const key = keys[0]!.buffer;
-      const count = yield* ask<number>(countMembers({ key, type: Type.hash }));
+      const count = yield* ask(countMembers({ key, type: Type.hash }));
       if (count > answerMembersMax) return tooMany;
       const pages: Span[] = [];
       // The empty column takes a byte for each field.
@@ -27,7 +28,7 @@ export function hashColumn(column: Column): Chunking {
           pattern: noBytes,
           column: Buffer.from(column),
         });
-        const [next, fields] = yield* ask<[number, Span]>(scan);
+        const { cursor: next, members: fields } = memberPageTuple.decode(yield* ask(scan));
         const page = columnOf(fields, column);
         leftBytes -= page.length;
         if (leftBytes < 0) return tooMany;

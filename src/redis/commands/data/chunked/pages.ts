@@ -1,12 +1,15 @@
 /** Reads whole collections, page by page. A page is a sequence of packed members that one operation can handle. */
 import { noBytes } from "../../../../engine/keyspace/limits.ts";
-import { Code, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
+import type { OperationOf } from "../../../../engine/keyspace/operation.ts";
+import { Code, operation } from "../../../../engine/keyspace/operation.ts";
 import { PackedCursor } from "../../../../engine/keyspace/packed.ts";
 import { byRankOf } from "../../../../engine/operations/types/lists.ts";
+import type { Failure } from "../../../../engine/results/result.ts";
 import { isOverLimit, type Result } from "../../../../engine/results/result.ts";
+import { memberPageTuple } from "../../../../engine/results/tuples.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span, spanOf } from "../../../../storage/span.ts";
-import { ask, checked, type Steps } from "../../../execution/steps.ts";
+import { ask, checked, run, type Steps } from "../../../execution/steps.ts";
 
 /** Up to about 10 ms of work at the owner. A larger member gets a page of its own. */
 export const pageMembers = 1_024;
@@ -17,7 +20,7 @@ export interface Collection {
   readonly type: number;
 }
 
-export function countMembers({ key, type }: Collection): Operation {
+export function countMembers({ key, type }: Collection): OperationOf<"countMembers"> {
   return operation(Code.countMembers, [key], { flags: type });
 }
 
@@ -49,7 +52,7 @@ export class Pager {
   }
 
   /** Retries with fewer members while the attempt exceeds a limit. */
-  *next<T extends Result>(attempt: (count: number) => Steps<Result>): Steps<T> {
+  *next<R extends Result>(attempt: (count: number) => Steps<R | Failure>): Steps<R> {
     for (;;) {
       const count = Math.min(this.#count, this.#total - this.offset);
       const result = yield* attempt(count);
@@ -58,7 +61,7 @@ export class Pager {
         this.offset += count;
         const fitting = result instanceof Span ? Math.ceil((count * pageBytes) / result.length) : 2 * count;
         this.#count = Math.min(fitting, pageMembers);
-        return yield* checked<T>(result);
+        return yield* checked(result);
       }
     }
   }
@@ -77,9 +80,9 @@ export function* eachPage(source: Collection, count: number, visit: Visit): Step
   if (count === 0) return;
   if (type === Type.list || type === Type.sortedSet) {
     for (const pager = new Pager(count); !pager.isDone;) {
-      const members = yield* pager.next<Span>(function* (wanted) {
-        return yield byRankOf(key, type, pager.offset, pager.offset + wanted - 1);
-      });
+      const members = yield* pager.next((wanted) =>
+        run(byRankOf(key, type, pager.offset, pager.offset + wanted - 1)),
+      );
       if (!(yield* visitAll(members))) return;
     }
   } else {
@@ -90,7 +93,7 @@ export function* eachPage(source: Collection, count: number, visit: Visit): Step
         count: pageMembers / 2,
         pattern: noBytes,
       });
-      const [next, members] = yield* ask<[number, Span]>(scan);
+      const { cursor: next, members } = memberPageTuple.decode(yield* ask(scan));
       if (!(yield* visitAll(members)) || next === 0) return;
       cursor = next;
     }

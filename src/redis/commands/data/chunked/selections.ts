@@ -1,29 +1,36 @@
 /** Chunked forms of the operations that select members by count or range. */
 import { At } from "../../../../engine/arguments/fields.ts";
 import { columnOf } from "../../../../engine/keyspace/hash-columns.ts";
+import type { OperationOf } from "../../../../engine/keyspace/operation.ts";
 import { Code, type CodeOf, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
 import { answerMembersMax, countOf, PackedCursor, tooMany } from "../../../../engine/keyspace/packed.ts";
 import { touchedMax } from "../../../../engine/operations/types/large.ts";
 import { drawnMax } from "../../../../engine/operations/types/random-members.ts";
-import { RangeFlag, ranksIn } from "../../../../engine/operations/types/sorted-ranges.ts";
+import { packedIn, RangeFlag, ranksIn } from "../../../../engine/operations/types/sorted-ranges.ts";
+import type { Failure } from "../../../../engine/results/result.ts";
 import { isOverLimit, type Result } from "../../../../engine/results/result.ts";
+import type { PoppedTuple } from "../../../../engine/results/tuples.ts";
+import { poppedTuple } from "../../../../engine/results/tuples.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span, spanOf } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";
-import { ask, ChunkWriter, checked, type Steps } from "../../../execution/steps.ts";
+import { ask, ChunkWriter, checked, run, type Steps } from "../../../execution/steps.ts";
 import type { Chunking } from "./chunked.ts";
 import { countMembers, eachPage, joinPages, Pager, pagesOf } from "./pages.ts";
 import { storePages } from "./replacement.ts";
 
 function sizeOf({ keys }: Operation, type: number): Steps<number> {
-  return ask<number>(countMembers({ key: keys[0]!.buffer, type }));
+  return ask(countMembers({ key: keys[0]!.buffer, type }));
 }
 
 /** Gets `total` members in several parts. */
-function* collect(total: number, attempt: (count: number, offset: number) => Steps<Result>): Steps<Span[]> {
+function* collect(
+  total: number,
+  attempt: (count: number, offset: number) => Steps<Span | number | Failure>,
+): Steps<Span[]> {
   const parts: Span[] = [];
   for (const pager = new Pager(total); !pager.isDone;) {
-    const members = yield* pager.next<Span>((count) => attempt(count, pager.offset));
+    const members = packedIn(yield* pager.next((count) => attempt(count, pager.offset)));
     yield { holdBytes: members.length };
     parts.push(members);
   }
@@ -64,11 +71,9 @@ export const samples: Chunking = {
     if (wanted > 0) return yield* distinctSample(call, draw, wanted, size);
     const parts = yield* collect(-wanted, function* (count) {
       const seed = call.context.runtime.random();
-      const drawn = yield operation(Code.randomMembers, draw.keys, {
-        flags: draw.flags,
-        count: -count,
-        seed,
-      });
+      const drawn = yield* run(
+        operation(Code.randomMembers, draw.keys, { flags: draw.flags, count: -count, seed }),
+      );
       return drawn instanceof Span ? sentPartOf(drawn, draw.flags, call) : drawn;
     });
     return joinPages(parts);
@@ -110,13 +115,15 @@ export const listRemovals: Chunking = {
     // Each chunk searches from the list's end again, so chunks are as large as the owner accepts.
     for (let removed = 0, countMax = 64 * touchedMax; ;) {
       const count = Math.min(total - removed, countMax);
-      const numbers = remove.numbers.with(At.listRemove.count, given < 0 ? -count : count);
-      const result = yield* writer.write({ ...remove, numbers });
+      const element = remove.values[At.listRemove.element]!;
+      const result = yield* writer.write(
+        operation(Code.listRemove, remove.keys, { count: given < 0 ? -count : count, element }),
+      );
       if (isOverLimit(result) && count > touchedMax) {
         countMax /= 4;
         continue;
       }
-      const found = yield* checked<number>(result);
+      const found = yield* checked(result);
       removed += found;
       if (found < count || removed === total) return removed;
     }
@@ -126,16 +133,16 @@ export const listRemovals: Chunking = {
 interface Range {
   readonly total: number;
   /** The operation for `count` of its members, after skipping `offset` in its direction. */
-  part(count: number, offset: number): Operation;
+  part(count: number, offset: number): OperationOf<"sortedRange" | "sortedTake">;
 }
 
 function* rangeOf(range: Operation): Steps<Range> {
-  const { keys, flags, numbers } = range;
+  const { keys, flags, numbers, values } = range;
+  const code = range.code as CodeOf<"sortedRange" | "sortedTake">;
   const at = At.sortedRange;
   if ((flags & (RangeFlag.byScore | RangeFlag.byName)) === 0) {
     // Negative ranks would move as members are removed.
     const [first, end] = ranksIn(numbers[at.min]!, numbers[at.max]!, yield* sizeOf(range, Type.sortedSet));
-    const code = range.code as CodeOf<"sortedRange" | "sortedTake">;
     return {
       total: Math.max(end - first, 0),
       part: (count, offset) =>
@@ -144,9 +151,12 @@ function* rangeOf(range: Operation): Steps<Range> {
   }
   const skipped = numbers[at.offset]!;
   return {
-    total: yield* ask<number>({ ...range, code: Code.sortedRange, flags: flags | RangeFlag.count }),
+    total: Number(yield* ask({ ...range, code: Code.sortedRange, flags: flags | RangeFlag.count })),
     part: (count, offset) => ({
-      ...range,
+      code,
+      keys,
+      flags,
+      values,
       numbers: numbers.with(at.offset, skipped + offset).with(at.count, count),
     }),
   };
@@ -164,7 +174,7 @@ export const rangeRemovals: Chunking = {
     const writer = new ChunkWriter();
     let removed = 0;
     for (const pager = new Pager(total); !pager.isDone;) {
-      removed += yield* pager.next<number>((count) => writer.write(part(count, 0)));
+      removed += Number(yield* pager.next((count) => writer.write(part(count, 0))));
     }
     return removed;
   },
@@ -173,19 +183,21 @@ export const rangeRemovals: Chunking = {
 /** ZPOPMIN and ZPOPMAX. */
 export const sortedPops: Chunking = {
   isNeeded: ({ numbers }) => numbers[At.sortedTake.max]! >= touchedMax,
-  *execute(pop) {
-    const { total, part } = yield* rangeOf(pop);
-    if (total > answerMembersMax) return tooMany;
-    const writer = new ChunkWriter();
-    return joinPages(ascending(yield* collect(total, (count) => writer.write(part(count, 0))), pop));
-  },
+  execute: takeRange,
 };
 
+function* takeRange(take: Operation): Steps<Span | Failure> {
+  const { total, part } = yield* rangeOf(take);
+  if (total > answerMembersMax) return tooMany;
+  const writer = new ChunkWriter();
+  return joinPages(ascending(yield* collect(total, (count) => writer.write(part(count, 0))), take));
+}
+
 /** ZMPOP, on one key that exists. */
-export function* popSorted({ keys, flags, numbers }: Operation, call: Call): Steps<Result> {
+export function* popSorted({ keys, flags, numbers }: Operation): Steps<PoppedTuple> {
   const max = numbers[At.sortedPop.count]! - 1;
   const pop = operation(Code.sortedTake, [keys[0]!.buffer], { flags, min: 0, max });
-  return [0, yield* checked(yield* sortedPops.execute(pop, call))];
+  return poppedTuple.encode({ keyIndex: 0, members: yield* checked(yield* takeRange(pop)) });
 }
 
 /** ZRANGESTORE. It reads the whole range first, because the destination may be the source. */
@@ -206,8 +218,6 @@ export function* storeRange(store: Operation): Steps<Result> {
 
 function* readRange(read: Operation): Steps<Span[]> {
   const { total, part } = yield* rangeOf(read);
-  const parts = yield* collect(total, function* (count, offset) {
-    return yield part(count, offset);
-  });
+  const parts = yield* collect(total, (count, offset) => run(part(count, offset)));
   return ascending(parts, read);
 }
