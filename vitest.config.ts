@@ -66,7 +66,7 @@ const standalone = [
   "tests/package/{package,public-api}.test.ts",
   "tests/simulation/mutants/edits.test.ts",
   "tests/docs/recipes/recipe-coverage.test.ts",
-  "tests/docs/{benchmark-page,manual,reference-pages,site}.test.ts",
+  "tests/docs/{benchmark-page,limits,manual,reference-pages,site}.test.ts",
   "tests/repository/{feature-cases,test-*,tidy}.test.ts",
   "tests/releases/compatibility/*.test.ts",
   "tests/persistence/disk-files.test.ts",

@@ -63,6 +63,8 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
       "memory",
       "data-folders",
       "failures",
+      "limits",
+      "environments",
       "postgres",
       "nats",
       "errors",
