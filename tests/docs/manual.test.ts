@@ -3,6 +3,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { files, menu, root, textOf } from "../../site/pages.ts";
+import { unwatchedCauses } from "../../src/query-cache/refusals.ts";
 import { installBlock } from "../support/recipes.ts";
 
 test("the README has at most 8 KB", () => {
@@ -49,6 +50,30 @@ test("the troubleshooting page has a heading for each warning code, and for no o
   expect(textOf("docs/troubleshooting.md").match(/(?<=^### )RINGCACHE_\w+$/gm)).toEqual(
     [...new Set(codes)].sort(),
   );
+});
+
+/** The reasons in the first column of the table under "A query isn't cached". */
+function documentedMissReasons(): string[] {
+  const [section] = /(?<=^## A query isn't cached$).*?(?=^## )/ms.exec(textOf("docs/troubleshooting.md"))!;
+  return [...section.matchAll(/^\| (`[^|]+)\|/gm)].flatMap(([, cell]) =>
+    [...cell!.matchAll(/`([^`]+)`/g)].map(([, reason]) => reason!),
+  );
+}
+
+test("the troubleshooting page explains every reason for which a table has no triggers", () => {
+  const documented = documentedMissReasons();
+  const missing = Object.values(unwatchedCauses).filter(
+    (cause) => !documented.some((reason) => cause.startsWith(reason)),
+  );
+  expect(missing).toEqual([]);
+});
+
+test("the query cache still reports every reason that the troubleshooting page explains", () => {
+  const source = readdirSync(join(root, "src/query-cache"), { recursive: true, encoding: "utf8" })
+    .filter((path) => /(?<!\.test)\.ts$/.test(path))
+    .map((path) => textOf(`src/query-cache/${path}`))
+    .join();
+  expect(documentedMissReasons().filter((reason) => !source.includes(reason))).toEqual([]);
 });
 
 test("each release in the changelog, except the first, begins with what the user must do", () => {
