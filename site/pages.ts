@@ -13,6 +13,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
   Start: ["README.md", ...pagesIn("start", ["tutorial", "concepts", "is-it-for-me"])],
   Guides: pagesIn("guides", [
     "caching",
+    "shared-values",
     "queries",
     "query-results",
     "sessions",
@@ -20,6 +21,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
     "locks",
     "saving",
     "owned-state",
+    "cache-hooks",
     "express-and-fastify",
     "nestjs",
     "nextjs",

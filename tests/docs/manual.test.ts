@@ -26,6 +26,7 @@ test.each([
   ["redis-clients", "ioredis"],
   ["queries", "pg"],
   ["query-results", "pg"],
+  ["cache-hooks", "pg"],
 ])("the guide %s begins by installing the README's package and its own", (guide, packages) => {
   const ringcache = /^npm install (\S+)$/m.exec(textOf("README.md"))![1];
   const words = installBlock.exec(textOf(`docs/guides/${guide}.md`))?.[0].split(/\s+/);
