@@ -10,7 +10,7 @@ export const errorTable = {
   KEY_INVALID: {
     status: 400,
     meaning:
-      "The key contains an unpaired surrogate, begins with a reserved prefix, or is that of a lock or session.",
+      "The key contains an unpaired surrogate, begins with a reserved prefix, or belongs to a lock or a session.",
   },
   KEY_TOO_LONG: { status: 400, meaning: "The key is longer than 64 KiB of UTF-8." },
   BODY_NOT_JSON: { status: 400, meaning: "The request body isn't a JSON object." },
@@ -22,7 +22,7 @@ export const errorTable = {
   BATCH_FAILED: {
     status: 400,
     meaning:
-      "A call with many keys failed for some. `results` has the others, and `results.errors` the reasons.",
+      "A call with many keys failed for some of them. `results` has the results of the other keys, and `results.errors` has the reason for each failure.",
   },
   WRONG_TYPE: {
     status: 409,
@@ -93,7 +93,7 @@ export const errorTable = {
   MEMORY_FULL: {
     status: 507,
     meaning:
-      "The memory of a node is full and `--eviction` is `none`, or unsaved entries or others that are exempt from eviction have filled their share; the write was not executed.",
+      "The write was not executed, for lack of memory. Either a node is full and `--eviction` is `none`, or the unsaved entries of backed caches or the entries that are exempt from eviction have filled their share.",
   },
   DISK_FULL: {
     status: 507,
@@ -103,12 +103,12 @@ export const errorTable = {
   NOT_READY: {
     status: 503,
     meaning:
-      "This node is starting or joining in the background, leaving, or waiting for its partitions or for missing replicas, or both its store lease and its peer leases have expired.",
+      "This node can't serve yet or any longer. It is starting, joining in the background, leaving, or waiting for its partitions or for missing replicas. The error also occurs if both its store lease and its peer leases have expired.",
   },
   UPGRADE_INCOMPLETE: {
     status: 503,
     meaning:
-      "Some members may run an older release that doesn't support the operation. Nothing was executed. `ringcache upgrade` lists them.",
+      "Some members may run an older release that doesn't support the operation. Nothing was executed. `ringcache upgrade` lists those members.",
   },
   LINK_LOST: {
     status: 503,
@@ -130,7 +130,7 @@ export const errorTable = {
   },
   FACTORY_TIMEOUT: {
     status: 504,
-    meaning: "The factory took longer than `hardTimeout`, or a backed cache's `load` longer than 10 s.",
+    meaning: "The factory took longer than `hardTimeout`, or a backed cache's `load` took longer than 10 s.",
   },
   LOCK_HELD: {
     status: 409,
@@ -139,7 +139,7 @@ export const errorTable = {
   LOCK_LOST: {
     status: 409,
     meaning:
-      "`withLock` could not keep its lock. The work may have stopped early, or have overlapped that of the next holder.",
+      "`withLock` could not keep its lock. The work may have stopped early, or have overlapped with the work of the lock's next holder.",
   },
   SAVE_FAILED: {
     status: 503,
@@ -243,17 +243,18 @@ export const errorTable = {
   },
   CALL_REENTRANT: {
     status: 500,
-    meaning: "One of `handlers` called `handlers` on its own key without `detached`.",
+    meaning:
+      "A handler in `handlers` called a handler for its own key without `detached: true`, which would wait for itself.",
   },
   HOOK_FAILED: {
     status: 500,
     meaning:
-      "The node has closed, but `onRelease` failed or hung until `drainTimeoutMs`. Its error is the `cause`.",
+      "The node has closed, but `onRelease` failed or hung until `drainTimeoutMs`. The hook's error is the `cause`.",
   },
   HOOK_RESTRICTED: {
     status: 500,
     meaning:
-      "A hook used a key or partition that isn't its own, or wrote entries although it isn't an `onOwn` with reason `empty`.",
+      "A hook used a key or partition that it wasn't called for, or wrote entries. Only an `onOwn` with reason `empty` may write.",
   },
   NODE_UNKNOWN: { status: 404, meaning: "No member of the ring has this id." },
   NODE_ALIVE: {

@@ -25,7 +25,8 @@ export const logEvents = {
   reloading: {
     level: "info",
     fields: { signal: "`SIGHUP` or `SIGUSR2`" },
-    meaning: "The node checks its files now.",
+    meaning:
+      "The node checks its files now, and logs `file-reloaded` or `file-refused` for each file that has changed.",
   },
   "file-reloaded": {
     level: "info",
@@ -60,7 +61,7 @@ export const logEvents = {
     level: "warn",
     fields: { doors: "`http`, `redis` or both" },
     meaning:
-      "These servers listen on external addresses without users or a password, so remote clients are rejected.",
+      "These servers listen on external addresses without users or a password, so remote clients are rejected. Set `--users`, or `--insecure` to allow unauthenticated access.",
   },
   "auth-failed": {
     level: "warn",
@@ -90,13 +91,13 @@ export const logEvents = {
   "user-changed": {
     level: "info",
     fields: { user: "user name", change: "`added`, `removed` or `changed`" },
-    meaning: "This user changed in the `--users` file. Its clients must authenticate again.",
+    meaning: "This user changed in the `--users` file. The user's clients must authenticate again.",
   },
   "sign-out-untold": {
     level: "warn",
     fields: { error },
     meaning:
-      "A logout could not be written to the coordination store. Other nodes accept the token until it is. Retried every two seconds.",
+      "A logout could not be written to the coordination store. Other nodes accept the token until the logout has been written. Retried every two seconds.",
   },
   ready: {
     level: "info",
@@ -107,7 +108,8 @@ export const logEvents = {
   "ready-incomplete": {
     level: "warn",
     fields: { partitions: "number of moving or under-replicated partitions", timeoutMs: "`--ready-timeout`" },
-    meaning: "`--ready-timeout` expired before rebalancing and replication finished.",
+    meaning:
+      "`--ready-timeout` expired before rebalancing and replication finished. `GET /ready` succeeds as soon as no partition depends on a single node.",
   },
   "start-waits": {
     level: "warn",
@@ -123,13 +125,14 @@ export const logEvents = {
   "thread-failed": {
     level: "error",
     fields: { error: "cause of the failure", err },
-    meaning: "The thread of a `sharedCache` node has died.",
+    meaning:
+      "The thread of a `sharedCache` node has died. Its unanswered writes fail with outcome `unknown`, and a new thread joins the cluster.",
   },
   "writes-unconfirmed": {
     level: "warn",
     fields: { writes: "minimum number of writes" },
     meaning:
-      "The process ended before these writes of the library had succeeded, so they may be lost. Await them, or `close()`.",
+      "The process ended before these writes of the library had succeeded, so they may be lost. Await the writes, or await `close()`.",
   },
   "save-failed": {
     level: "warn",
@@ -158,7 +161,7 @@ export const logEvents = {
     level: "warn",
     fields: { address: "address of the other process" },
     meaning:
-      "Another process with this node's id is unresponsive, or its record is unreadable. This node replaces it if its lease expires.",
+      "Another process with this node's id is unresponsive, or its record is unreadable. This node replaces that process if the process's lease expires.",
   },
   stopping: {
     level: "info",
@@ -208,12 +211,13 @@ export const logEvents = {
     level: "warn",
     fields: { error: "the cause" },
     meaning:
-      "Partitions wait for a worker's data folder that is missing or can't be opened. Restore it, or run `ringcache recover --accept-loss`.",
+      "Partitions wait for a worker's data folder that is missing or can't be opened. Restore the folder, or run `ringcache recover --accept-loss`.",
   },
   "disk-stalled": {
     level: "error",
     fields: { stalledMs: "how long the write or sync has been pending" },
-    meaning: "The disk doesn't complete a journal write or sync, so writes wait.",
+    meaning:
+      "The disk doesn't complete a journal write or sync, so writes wait. After `--disk-timeout`, the disk counts as failed, unless this node is alone or most disks stall together.",
   },
   "defect-survived": {
     level: "error",
@@ -230,7 +234,7 @@ export const logEvents = {
     level: "warn",
     fields: { database: "URL without credentials", error: "the problem and its remedy" },
     meaning:
-      "A query cache's triggers invalidate more than necessary, or can make a large write fail, or `install()` has skipped a table or column that doesn't exist, or `attach` has seen no statement. Results are still correct.",
+      "A query cache has a problem, but its results are still correct. Its triggers invalidate more than necessary or can make a large write fail, `install()` has skipped a table or column that doesn't exist, or `attach` has seen no statement.",
   },
   "values-unstored": {
     level: "warn",
@@ -292,19 +296,19 @@ export const logEvents = {
     level: "error",
     fields: { members: "the members that it can't reach" },
     meaning:
-      "This node sees running members in the coordination store, but has a two-way connection with none.",
+      "This node sees running members in the coordination store, but has a two-way connection with none of them. Until it has such a connection or the members have stopped, it neither coordinates nor founds a cluster.",
   },
   "store-copy": {
     level: "error",
     fields: { member: "a member of the original cluster" },
     meaning:
-      "A member that is dead in this coordination store is running on another, so this store is probably a copy. Stop its nodes and run `ringcache detach`.",
+      "A member that is dead in this coordination store is running on another store, so this store is probably a copy. Stop the nodes that use this store, and run `ringcache detach`.",
   },
   "founder-yields": {
     level: "error",
     fields: { members: "the nodes that continue the cluster" },
     meaning:
-      "This node leaves the cluster to nodes that it can't reach. Either they have returned with the data, or the cluster was founded by an outsider.",
+      "This node leaves the cluster to nodes that it can't reach. Either those nodes have returned with the data, or this node's cluster was founded by an outsider.",
   },
   removed: {
     level: "error",
@@ -322,7 +326,7 @@ export const logEvents = {
     level: "warn",
     fields: { member: "node id" },
     meaning:
-      "A member doesn't answer probes through NATS: it may not subscribe to `ringcache.here.>` on a NATS server, or is behind a PostgreSQL transaction pooler. A crash is detected only when its lease expires.",
+      "A member doesn't answer probes through the coordination store. It may lack the permission to subscribe to `ringcache.here.>` on NATS, or be behind a PostgreSQL transaction pooler. A crash of that member is detected only when its lease expires.",
   },
   unreachable: {
     level: "warn",
@@ -336,7 +340,7 @@ export const logEvents = {
       aheadMs: "milliseconds by which each member's clock is ahead",
     },
     meaning:
-      "Wall clocks differ. TTLs are unaffected, but absolute expiry times (`EXPIREAT`) are off by the skew.",
+      "Wall clocks differ. TTLs are unaffected, but absolute expiry times (`EXPIREAT`) are off by the skew. Synchronize the clocks, for example with NTP.",
   },
   isolated: {
     level: "error",
@@ -356,13 +360,16 @@ export const logEvents = {
   },
   "loop-blocked": {
     level: "error",
-    fields: { blockedMs: "duration", hook: "if one ran" },
-    meaning: "A blocked event loop cost this node its lease.",
+    fields: { blockedMs: "duration", hook: "the hook that was running, if any" },
+    meaning: "This node's lease expired because its event loop was blocked.",
   },
   "node-slow": {
     level: "warn",
-    fields: { stalledPercent: "of the last 30 s", cause: "as in `ringcache_slow_member`" },
-    meaning: "This node's stalls delay others.",
+    fields: {
+      stalledPercent: "percentage of the last 30 s in which the node was stalled",
+      cause: "as in `ringcache_slow_member`",
+    },
+    meaning: "This node often stalls, which delays requests on other nodes.",
   },
   "rejoin-failed": { level: "warn", fields: { error }, meaning: "Rejoining failed and will be retried." },
   "advertised-silent": {
@@ -485,7 +492,7 @@ export const logEvents = {
     level: "warn",
     fields: { partitions: "count", nodes: "nodes that have them on disk" },
     meaning:
-      "These partitions exist only on the disks of stopped nodes. Start one such node for each. If a disk is permanently lost, run `ringcache recover --accept-loss NODE`; partitions that only it held restart empty.",
+      "These partitions exist only on the disks of stopped nodes. For each partition, start one of the nodes that have it. If a disk is permanently lost, run `ringcache recover --accept-loss NODE`; partitions that only that disk held restart empty.",
   },
   "partitions-handed-back": {
     level: "info",
@@ -503,13 +510,13 @@ export const logEvents = {
     level: "error",
     fields: { members: "the members that were given up" },
     meaning:
-      "The member has been missing for too long. A partition restarts empty when that is true of all its holders. `--members-lost wait` prevents this.",
+      "These members have been missing for too long, and are given up. A partition restarts empty when all its holders have been given up. `--members-lost wait` prevents this.",
   },
   "partitions-orphaned": {
     level: "error",
     fields: { partitions: "count", silent: "unresponsive members" },
     meaning:
-      "All holders of these partitions are unresponsive, but may still be serving behind a network partition. If they are permanently lost, run `ringcache recover --accept-loss NODE` to restart the partitions empty.",
+      "All holders of these partitions are unresponsive, but may still be serving behind a network partition. Operations fail until a holder returns, is confirmed dead or is given up (`members-lost`). If the holders are permanently lost, run `ringcache recover --accept-loss NODE` to restart the partitions empty.",
   },
   "disk-loading": {
     level: "info",
@@ -534,7 +541,7 @@ export const logEvents = {
     level: "error",
     fields: { partition, file: "path of the preserved file, relative to `--data`" },
     meaning:
-      "A partition's checkpoint is corrupt. Another replica replaces it; without one, its entries are lost.",
+      "A partition's checkpoint is corrupt. Another replica of the partition takes its place. If there is no other replica, the partition's entries are lost.",
   },
   "journal-damaged": {
     level: "error",
@@ -544,19 +551,19 @@ export const logEvents = {
       partitions: "number of partitions that can't be served from this disk",
     },
     meaning:
-      "The writes in part of the journal are lost. The journal and its intact writes go to the attic: see `entries-salvaged`.",
+      "The writes in part of the journal are lost. Other replicas take over the affected partitions, and a partition without another replica restarts empty. The journal and its intact writes go to the attic: see `entries-salvaged`.",
   },
   "journal-not-kept": {
     level: "warn",
     fields: { bytes: "size of the journal" },
     meaning:
-      "The disk or `--attic-max` leaves no room for a copy of a damaged journal. Its intact writes are still salvaged.",
+      "The disk or `--attic-max` leaves no room for a copy of a damaged journal. The journal's intact writes are still salvaged.",
   },
   "writes-missing": {
     level: "error",
     fields: { partition },
     meaning:
-      "The journal is intact, but a write to this partition is missing or unsupported by this release. Please report it. Another replica replaces the partition; without one, it restarts empty. See `entries-salvaged`.",
+      "The journal is intact, but a write to this partition is missing or unsupported by this release. Please report it. Another replica takes over the partition. If there is no other replica, the partition restarts empty. See `entries-salvaged`.",
   },
   "entries-salvaged": {
     level: "error",
@@ -566,7 +573,7 @@ export const logEvents = {
       file: "backup file, relative to `--data`",
     },
     meaning:
-      "A replica on this disk is damaged, or its partition has continued without it. It was moved to that file in the attic. `ringcache restore` brings its entries back, including any that were deleted since.",
+      "A replica on this disk is damaged, or its partition has continued without it. The replica was moved to `file` in the attic. `ringcache restore` brings its entries back, including any that were deleted since.",
   },
   "salvage-failed": {
     level: "error",
@@ -638,7 +645,7 @@ export const logEvents = {
     level: "warn",
     fields: { partition, bytes: "the memory that it needs", maxMemoryBytes: "the limit" },
     meaning:
-      "This node has begun to refuse replicas, because entries that can't be evicted would exceed `--max-memory`.",
+      "This node has begun to refuse replicas, because entries that can't be evicted would exceed `--max-memory`. Partitions that fit on no other node stay under-replicated.",
   },
   "exempt-memory-low": {
     level: "warn",
@@ -650,7 +657,7 @@ export const logEvents = {
     level: "warn",
     fields: { maxMemoryBytes: "the node's limit" },
     meaning:
-      "Rate-limit counters exceed their share of memory, so those of the least active clients are reset early. Add memory or shorten the windows. Logged at most hourly.",
+      "Rate-limit counters exceed their share of memory, so the counters of the least active clients are reset early. Add memory or shorten the windows. Logged at most hourly.",
   },
   "fill-retry": {
     level: "warn",
@@ -676,11 +683,11 @@ export const logEvents = {
   "hook-failed": {
     level: "error",
     fields: { hook: "`onOwn` or `onRelease`", partitions: "partition numbers", error },
-    meaning: 'An application hook threw. It is repeated, unless `whenHookFails` is `"continue"`.',
+    meaning: 'An application hook threw. The hook is retried, unless `whenHookFails` is `"continue"`.',
   },
   "hook-skipped": {
     level: "warn",
-    fields: { entries: "their number", error },
+    fields: { entries: "number of entries left out", error },
     meaning: "A hook's `cache` left out values that its serializer can't decode.",
   },
   "load-abandoned": {
@@ -697,7 +704,8 @@ export const logEvents = {
   "handler-stuck": {
     level: "warn",
     fields: { method: "its name", partitions: "partition numbers" },
-    meaning: "A handler has held its key for longer than the request deadline, so other calls to it fail.",
+    meaning:
+      "A handler has held its key for longer than the request deadline, so other calls for that key fail.",
   },
   "release-incomplete": {
     level: "error",
@@ -719,7 +727,7 @@ export const logEvents = {
     level: "error",
     fields: { revision: "epoch in the coordination store", error },
     meaning:
-      "The partition map in the coordination store is invalid, and this newly started node has none. Members that have one restore it; otherwise the cluster starts empty.",
+      "The partition map in the coordination store is invalid, and this newly started node has none. Members that have a map restore it; otherwise the cluster starts empty.",
   },
   "table-watch-ended": {
     level: "error",
@@ -740,7 +748,8 @@ export const logEvents = {
   "store-disconnected": {
     level: "warn",
     fields: { location, error },
-    meaning: "The PostgreSQL connection was lost, or the coordination folder can't be read.",
+    meaning:
+      "The PostgreSQL connection was lost, or the coordination folder can't be read. Partitions with replicas stay available while the node retries.",
   },
   "dev-in-memory": {
     level: "warn",
@@ -763,12 +772,13 @@ export const logEvents = {
     level: "warn",
     fields: { location },
     meaning:
-      "This node has created ringcache's table, which fails `pg_dump` for a role that may make backups. The message has the option to add.",
+      "This node has created ringcache's table, which a role that may be used for backups can't read, so that role's `pg_dump` will fail. The message names the option to add to `pg_dump`.",
   },
   "nats-disconnected": {
     level: "warn",
     fields: { location },
-    meaning: "The NATS connection was lost.",
+    meaning:
+      "The NATS connection was lost. Partitions with replicas stay available while the node reconnects.",
   },
   "nats-reconnected": { level: "info", fields: { location }, meaning: "The NATS connection was restored." },
   "nats-error": { level: "warn", fields: { location, error }, meaning: "NATS reported an error." },
@@ -781,7 +791,7 @@ export const logEvents = {
     level: "warn",
     fields: { bucket: "name", replicas: "replica count" },
     meaning:
-      "A bucket in a NATS cluster has fewer than three replicas. Nodes try to add them; `ringcache status` shows what prevents it.",
+      "A bucket in a NATS cluster has fewer than three replicas. Nodes try to add replicas, and `ringcache status` shows what prevents that.",
   },
   "bucket-replicated": {
     level: "info",
@@ -791,7 +801,8 @@ export const logEvents = {
   "nats-old": {
     level: "warn",
     fields: { location, version: "server version", cluster: "name" },
-    meaning: "In this version of clustered nats-server, two conflicting writes can both succeed. Upgrade it.",
+    meaning:
+      "In this version of clustered nats-server, two conflicting writes can both succeed. Upgrade nats-server.",
   },
   "watch-retry": {
     level: "debug",
@@ -807,7 +818,7 @@ export const logEvents = {
     level: "info",
     fields: { epoch },
     meaning:
-      "The coordination store has no partition map, but this node has one on disk. It is restored once a majority of its members are running with their disks.",
+      "The coordination store has no partition map, but this node has a map on disk. That map is restored once a majority of its members are running with their disks.",
   },
   "table-lost": {
     level: "error",
@@ -919,7 +930,7 @@ export const logEvents = {
   "tracking-ended": {
     level: "warn",
     fields: { error: "why" },
-    meaning: "CLIENT TRACKING was interrupted. Its clients were disconnected.",
+    meaning: "CLIENT TRACKING was interrupted. The clients that used it were disconnected.",
   },
   "notifications-ended": {
     level: "warn",
@@ -928,9 +939,9 @@ export const logEvents = {
   },
   "subscribers-disconnected": {
     level: "warn",
-    fields: { clients: "how many" },
+    fields: { clients: "number of clients" },
     meaning:
-      "Messages or keyspace notifications may have been lost, because a node failed or fell too far behind. Their subscribers were disconnected.",
+      "Messages or keyspace notifications may have been lost, because a node failed or fell too far behind. The affected subscribers were disconnected.",
   },
   "pubsub-dropped": {
     level: "warn",

@@ -350,7 +350,7 @@ export const options = {
     default: "node-1",
     commands: joining,
     description:
-      "Unique node identifier. Commands other than `start` generate one for their client node, unless it is given on the command line.",
+      "Unique node identifier. Commands other than `start` generate an identifier for their client node, unless --node is on the command line.",
     // Not a usage error: the command line is well formed, but a cluster can't have a member with that name.
     refusedWith: 1,
   }),
@@ -360,7 +360,7 @@ export const options = {
     commands: node,
     description:
       "Node role: store partitions and replicas (member), or only forward HTTP and Redis requests, as a sidecar (client). " +
-      "A client starts and stops without moving data. It needs running members, but no inbound peer connections.",
+      "A client starts and stops without moving data. A client needs running members, but no inbound peer connections.",
   }),
   coordination: option({
     ...variables.coordination,
@@ -474,7 +474,8 @@ export const options = {
     default: "false",
     env: "RINGCACHE_DISABLE_LUA",
     commands: nodes,
-    description: "Refuses Lua scripts, except those with a built-in implementation. Must match on all nodes.",
+    description:
+      "Refuses Lua scripts, except scripts that have a built-in implementation. Must match on all nodes.",
   }),
   "script-timeout": option({
     kind: optional(duration({ min: 10, max: 600_000 })),
@@ -502,7 +503,7 @@ export const options = {
     description:
       "Address for Redis Cluster clients, which connect directly to each key's owner; `dev` uses consecutive ports. " +
       "Default: the `--redis` port plus 10,000, or any free port if that is unavailable. Requires `--redis`. " +
-      "`always` and `auto` serve them on the `--redis` port instead; `never` is the same as `off`.",
+      "`always` and `auto` serve cluster clients on the `--redis` port instead; `never` is the same as `off`.",
   }),
   partitions: option({
     ...variables.partitions,
@@ -540,7 +541,7 @@ export const options = {
     commands: node,
     description:
       "Host that other nodes use to reach this one. Default: the host in `--peer-port` if it has one, " +
-      "otherwise the local address of the connection to the coordination store, or behind a local proxy the machine's address, if that is unambiguous.",
+      "otherwise the local address of the connection to the coordination store. If that connection goes through a local proxy, the default is the machine's address, provided that it is unambiguous.",
   }),
   "peer-port": option({
     ...variables.peerPort,
@@ -572,14 +573,14 @@ export const options = {
     commands: nodes,
     description:
       "Memory limit for this node's entries, including replicas. A percentage refers to the memory of the machine " +
-      "or cgroup. Nodes get partitions in proportion to it. `dev` divides it among its nodes.",
+      "or cgroup. Nodes get partitions in proportion to this limit. `dev` divides the limit among its nodes.",
   }),
   "max-buffers": option({
     ...variables.maxBuffers,
     default: "auto",
     commands: nodes,
     description:
-      "Memory limit for requests, pending replies and queues. Large transfers wait for it. Beyond it, the " +
+      "Memory limit for requests, pending replies and queues. Large transfers wait for free buffer memory. Beyond the limit, the " +
       "client that uses the most is disconnected. `auto` is a quarter of --max-memory, at least 64mb.",
   }),
   eviction: option({
@@ -606,7 +607,7 @@ export const options = {
     commands: nodes,
     description:
       "Data folder, which preserves entries across cluster restarts and power failures. Each node needs " +
-      "its own; `dev` creates a subfolder per node. Default: no persistence.",
+      "its own folder; `dev` creates a subfolder per node. Default: no persistence.",
   }),
   fsync: option({
     ...variables.fsync,
@@ -629,7 +630,7 @@ export const options = {
     commands: node,
     description:
       "When all holders of a partition vanish and none has --data: restart it empty within about two minutes (restart), or wait for " +
-      "`ringcache recover --accept-loss` (wait). One member with wait decides for all.",
+      "`ringcache recover --accept-loss` (wait). If any member is set to wait, the whole cluster waits.",
   }),
   "attic-max": option({
     ...variables.atticMax,
@@ -701,7 +702,7 @@ export const options = {
     commands: nodes,
     description:
       "How long after joining `GET /ready` waits for this node's partitions and for full replication, " +
-      "which make it safe to stop the next node. After the timeout, it waits only for partitions that have a single copy.",
+      "which make it safe to stop the next node. After the timeout, `GET /ready` waits only for partitions that have a single copy.",
   }),
   "slow-log-threshold": option({
     ...variables.slowLogThreshold,
@@ -807,7 +808,8 @@ export const options = {
     kind: toggle,
     default: "false",
     commands: ["restore"],
-    description: "Keeps the cluster's value where an attic's differs and neither is known to be newer.",
+    description:
+      "Keeps the cluster's value of a key if the attic has a different value and neither value is known to be newer.",
   }),
   cluster: option({
     kind: orUnset(matching(bounds.names.node)),

@@ -15,7 +15,8 @@ export const backedMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Age of the oldest unsaved write in this node's partitions.",
     labels: [],
-    advice: "",
+    advice:
+      "If the age far exceeds `delay`, saves are failing, or no running process defines the backed cache.",
     read: ({ unsaved }) => one(unsaved.ageSeconds),
   },
   {
@@ -23,7 +24,7 @@ export const backedMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Unsaved entries whose last save has failed.",
     labels: [],
-    advice: "",
+    advice: "`cache.status()`, `ringcache status` and the dashboard show the last error.",
     read: ({ unsaved }) => one(unsaved.failing),
   },
   {
@@ -31,7 +32,7 @@ export const backedMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Memory used by unsaved entries, including replicas.",
     labels: [],
-    advice: "At a quarter of `ringcache_memory_limit_bytes`, writes that add to them are rejected.",
+    advice: "At a quarter of `ringcache_memory_limit_bytes`, writes that add unsaved data are rejected.",
     read: ({ unsaved }) => one(unsaved.sizeBytes),
   },
 ];

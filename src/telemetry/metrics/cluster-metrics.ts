@@ -37,7 +37,8 @@ export const partitionMetrics: readonly Metric[] = [
     type: "counter",
     help: "Partitions that restarted empty on this node because no replica survived.",
     labels: [],
-    advice: "",
+    advice:
+      "The application must load the lost entries again. Find out why the nodes failed, and review `--backups` and `--zone`.",
     read: ({ partitionsLost }) => one(partitionsLost),
   },
   {
@@ -63,7 +64,7 @@ export const partitionMetrics: readonly Metric[] = [
     type: "histogram",
     help: "Duration of completed handovers, from assignment to change of owner, including the data transfer.",
     labels: [],
-    advice: "Grows with partition size, so falls with a higher partition count.",
+    advice: "The duration grows with the size of a partition, so it falls with a higher partition count.",
     read: ({ moves }) => one(moves.handoff),
   },
   {
@@ -81,7 +82,7 @@ export const partitionMetrics: readonly Metric[] = [
     help: "Replica syncs from this node to other nodes, by outcome.",
     labels: ["outcome"],
     advice:
-      "Repeated `failed` means that the target is unreachable or overloaded; `fill-retry` in the log names it.",
+      "Repeated `failed` means that the target is unreachable or overloaded; `fill-retry` in the log names the target.",
     read: ({ moves }) => each("outcome", { completed: moves.copied, failed: moves.copiesFailed }),
   },
   {
@@ -90,7 +91,7 @@ export const partitionMetrics: readonly Metric[] = [
     help: "Duration of a replica sync.",
     labels: [],
     advice:
-      "Under client load, syncs use at most half of a node's time. Until they finish, another failure may lose entries.",
+      "Under client load, syncs use at most half of a node's time. Until the syncs finish, another failure may lose entries.",
     read: ({ moves }) => one(moves.copy),
   },
   {
@@ -117,7 +118,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Always 1. `platform` is the cluster name.",
     labels: ["node", "platform", "release"],
-    advice: "",
+    advice: "Use it to map `instance` to a node ID. Two releases indicate an upgrade in progress.",
     read: ({ node, platform, release }) => [{ labels: { node, platform, release }, value: 1 }],
   },
   {
@@ -135,7 +136,7 @@ export const livenessMetrics: readonly Metric[] = [
     help: "Whether GET /ready would return 200.",
     labels: [],
     advice:
-      "0 during startup, initial rebalancing and replication, and shutdown, or while both its store lease and its peer leases are expired.",
+      "0 during startup, initial rebalancing and replication, and shutdown, or while both the node's store lease and its peer leases are expired.",
     read: ({ ready }) => flag(ready),
   },
   {
@@ -151,7 +152,8 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Whether the coordination store accepts this node's writes while it is connected.",
     labels: [],
-    advice: "",
+    advice:
+      "If 0, check the store's free space, permissions and limits. The log event `store-refuses` has the error.",
     read: ({ isStoring }) => flag(isStoring),
   },
   {
@@ -225,7 +227,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Epoch of this node's latest partition map.",
     labels: [],
-    advice: "",
+    advice: "Should match on all nodes. Constant growth indicates a node that keeps joining and leaving.",
     read: ({ epoch }) => one(epoch),
   },
   {
@@ -241,7 +243,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Live members in this node's partition map.",
     labels: [],
-    advice: "",
+    advice: "Should equal the number of members that you run.",
     read: ({ cluster }) => one(cluster.members),
   },
   {
@@ -249,7 +251,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Client nodes known to this node.",
     labels: [],
-    advice: "",
+    advice: "Should equal the number of client nodes that you run.",
     read: ({ cluster }) => one(cluster.clients),
   },
   {
@@ -265,7 +267,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Under-replicated partitions, according to this node.",
     labels: [],
-    advice: "",
+    advice: "Expected after a failure. If it persists, check `ringcache_copies_total` and the owners' logs.",
     read: ({ cluster }) => one(cluster.underReplicated),
   },
   {
@@ -273,7 +275,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Partitions without a live owner, according to this node.",
     labels: [],
-    advice: "Their operations wait or time out. Expected for up to one lease after a failure.",
+    advice: "Operations on these partitions wait or time out. Expected for up to one lease after a failure.",
     read: ({ cluster }) => one(cluster.unowned),
   },
   {
@@ -281,7 +283,7 @@ export const livenessMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Partitions moving to a new owner, according to this node.",
     labels: [],
-    advice: "",
+    advice: "Expected while nodes join or leave. If it persists, check `ringcache_handoffs_total`.",
     read: ({ cluster }) => one(cluster.moving),
   },
 ];
@@ -341,7 +343,8 @@ export const linkMetrics: readonly Metric[] = [
     type: "counter",
     help: "Socket writes to the peer. Operations, replies and replication of one tick share a write.",
     labels: ["peer"],
-    advice: "A message costs as much CPU time as dozens of operations, so fewer per operation is cheaper.",
+    advice:
+      "A message costs as much CPU time as dozens of operations, so fewer messages per operation mean less CPU time.",
     read: (snapshot) => ofPeers(snapshot, ({ messagesOut }) => messagesOut),
   },
   {

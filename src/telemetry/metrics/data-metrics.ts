@@ -10,7 +10,8 @@ export const operationMetrics: readonly Metric[] = [
     type: "counter",
     help: "Operations from this node's clients, wherever they were executed, by API and outcome.",
     labels: ["door", "operation", "outcome"],
-    advice: "Any `outcome` other than `ok` is an [error](errors.md) returned to a client.",
+    advice:
+      "Any `outcome` other than `ok` is an [error](errors.md) returned to a client. `deadline_exceeded` and `link_lost` indicate failures of nodes or of the coordination store, and `overloaded` indicates excess load.",
     read: ({ operations }) =>
       apis.flatMap((api, i) =>
         operationKinds.flatMap((operation, kind) =>
@@ -41,7 +42,7 @@ export const operationMetrics: readonly Metric[] = [
     help: "Library reads by what answered them: this process's `near` cache, a partition that it is the `owner` of, its `replica`, or a `remote` owner.",
     labels: ["source"],
     advice:
-      "Only `remote` reads need a message. With n nodes, expect a share of `(backups + 1) / n` without one; much less means that keys change often.",
+      "Only `remote` reads need a message. With n nodes, expect a share of `(backups + 1) / n` of the reads to need no message; a much lower share means that keys change often.",
     read: ({ reads }) => Object.entries(reads).map(([source, value]) => ({ labels: { source }, value })),
   },
   {
@@ -130,7 +131,7 @@ export const namespaceMetrics: readonly Metric[] = [
     type: "counter",
     help: "Reads in this process that waited for another caller's load.",
     labels: ["namespace"],
-    advice: "Each one saved a factory call. If it grows faster than reads, factories have slowed down.",
+    advice: "Each wait saved a factory call. If waits grow faster than reads, factories have slowed down.",
     read: ({ namespaces }) =>
       namespaces.map(({ namespace, waits }) => ({ labels: { namespace }, value: waits })),
   },
@@ -192,7 +193,8 @@ export const storageMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Memory used by entries and their index.",
     labels: ["role"],
-    advice: "Should be similar on all nodes. A node with more `backup` than others owns fewer partitions.",
+    advice:
+      "Should be similar on all nodes. A node that uses more memory in the role `backup` than the other nodes owns fewer partitions.",
     read: ({ owned, backup: replica }) => each("role", { owner: owned.sizeBytes, backup: replica.sizeBytes }),
   },
   {
@@ -217,7 +219,7 @@ export const storageMetrics: readonly Metric[] = [
     help: "Memory used by entries that are exempt from eviction, including replicas.",
     labels: [],
     advice:
-      "At half of `ringcache_memory_limit_bytes`, writes that add to them are rejected, unless `--eviction` is `none`.",
+      "At half of `ringcache_memory_limit_bytes`, writes that add exempt data are rejected, unless `--eviction` is `none`.",
     read: ({ exemptBytes }) => one(exemptBytes),
   },
   {
@@ -241,7 +243,7 @@ export const storageMetrics: readonly Metric[] = [
     type: "counter",
     help: "Clients disconnected because buffers exceeded --max-buffers.",
     labels: [],
-    advice: "",
+    advice: "Look for slow readers or raise `--max-buffers`. See `buffers-full` in the log.",
     read: ({ clientsClosed }) => one(clientsClosed),
   },
   {
@@ -257,7 +259,7 @@ export const storageMetrics: readonly Metric[] = [
     type: "counter",
     help: "Entries evicted from this node's partitions because of memory pressure here or on a replica.",
     labels: [],
-    advice: "",
+    advice: "Add memory or nodes if the hit ratio suffers.",
     read: ({ evicted }) => one(evicted),
   },
   {

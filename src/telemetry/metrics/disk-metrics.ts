@@ -57,7 +57,7 @@ export const diskMetrics: readonly Metric[] = [
     help: "Age of the oldest checkpoint whose partition has changed since; 0 if there is none.",
     labels: [],
     advice:
-      "Days are normal at low write rates, because journal size triggers checkpoints, not time. See `ringcache_disk_used_bytes`.",
+      "An age of days is normal at low write rates, because checkpoints are triggered by the journal's size, not by time. See `ringcache_disk_used_bytes`.",
     read: ofDisk(({ checkpointAgeMs }) => one(checkpointAgeMs / 1_000)),
   },
   {
@@ -65,7 +65,8 @@ export const diskMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Whether a full disk makes this node reject writes that add data.",
     labels: [],
-    advice: "",
+    advice:
+      "Clients receive `DISK_FULL`. Reads and deletes still work. Writes resume automatically once space is freed.",
     read: ofDisk(({ isFull }) => flag(isFull)),
   },
   {
@@ -106,7 +107,8 @@ export const diskMetrics: readonly Metric[] = [
     type: "gauge",
     help: "Partitions stored on at most one disk although two are possible, according to this node.",
     labels: [],
-    advice: "",
+    advice:
+      "Expected after a failure or restart. If it persists, check `ringcache_copies_total`: losing another disk could lose entries when the cluster stops.",
     read: ({ cluster }) => one(cluster.onOneDisk),
   },
 ];

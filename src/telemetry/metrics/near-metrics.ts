@@ -7,7 +7,7 @@ export const nearMetrics: readonly Metric[] = [
     type: "counter",
     help: "Library reads served from the near cache. Also counted as `hit` in `ringcache_namespace_reads_total`.",
     labels: [],
-    advice: "",
+    advice: "A low share of all reads means that `near.maxMemory` is too small or the values change often.",
     read: ({ near }) => one(near.hits),
   },
   {
@@ -15,7 +15,8 @@ export const nearMetrics: readonly Metric[] = [
     type: "counter",
     help: "Near-cache invalidations received by this process.",
     labels: [],
-    advice: "If this reaches the hit rate, the near cache costs more than it saves.",
+    advice:
+      "If invalidations become as frequent as near-cache hits, the near cache costs more than it saves.",
     read: ({ near }) => one(near.invalidations),
   },
   {
@@ -32,7 +33,7 @@ export const nearMetrics: readonly Metric[] = [
     help: "Replies that waited for near-cache invalidations to be confirmed.",
     labels: [],
     advice:
-      "Each costs a round trip. If writes are slow, check `ringcache_near_lost_readers_total` or use `eventual` consistency.",
+      "Each wait costs a round trip. If writes are slow, check `ringcache_near_lost_readers_total` or use `eventual` consistency.",
     read: ({ near }) => one(near.waits),
   },
   {

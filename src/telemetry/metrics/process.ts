@@ -64,7 +64,7 @@ export const processMetrics = {
   },
   process_cpu_seconds_total: {
     help: "CPU time of the process.",
-    advice: "A node uses little more than one core. At a rate near 1, it is saturated: add nodes.",
+    advice: "A node uses little more than one core. At a rate near 1, the node is saturated: add nodes.",
   },
   process_cpu_user_seconds_total: { help: "User CPU time.", advice: "" },
   process_cpu_system_seconds_total: { help: "System CPU time.", advice: "" },

@@ -67,7 +67,7 @@ export const queryMetrics: readonly Metric<Statuses>[] = [
     type: "gauge",
     help: "Age of this process's last complete catch-up with the database.",
     labels: ["database"],
-    advice: "It exceeds `maxLag` in an idle process too, so alert on bypassed reads instead.",
+    advice: "The age exceeds `maxLag` in an idle process too, so alert on bypassed reads instead.",
     read: byDatabase(({ lag_ms }) => lag_ms && lag_ms / 1_000, Math.max),
   },
   {
@@ -116,7 +116,7 @@ export const queryMetrics: readonly Metric<Statuses>[] = [
     type: "gauge",
     help: "Memory of the results that `attach` holds in this process.",
     labels: ["database"],
-    advice: "If it stays near the query cache's `maxMemory` and the hit rate is low, raise that.",
+    advice: "If it stays near the query cache's `maxMemory` and the hit rate is low, raise `maxMemory`.",
     read: byDatabase(({ results }) => results?.memory_bytes),
   },
 ];
