@@ -15,11 +15,11 @@ import { programPath } from "../scripts/programs.mjs";
 import { fail, root } from "../scripts/setup.mjs";
 
 /** These get one round, and no delayed links. */
-const briefWebRows = "exact|users|tuned|8 workers";
+const briefWebRows = "exact";
 
 /** @type {Record<string, string[]>} The arguments of each benchmark. */
 const published = {
-  web: ["--rounds", "3", "--delay", "--only", `4 workers|visits|${briefWebRows}`, "--brief", briefWebRows],
+  web: ["--rounds", "5", "--delay", "--only", "workers|visits|users|tuned|exact", "--brief", briefWebRows],
   fleet: ["--rounds", "3", "--seconds", "3", "--only", "^sharedCache, (3|8) .*(writes|flight)|kill"],
   neighbours: ["--rounds", "1"],
   applications: ["--rounds", "5", "--seconds", "4"],

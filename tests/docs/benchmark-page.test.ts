@@ -20,3 +20,32 @@ test.each(files.filter((file) => namesIn(file).length > 0))("%s shows the stored
 test("the chart shows the stored results", async () => {
   await expect(chart()).toMatchFileSnapshot(join(root, "docs/images/web-requests.svg"));
 });
+
+/** The cells of each table row of a page. */
+const rowsOf = (file: string): string[][] =>
+  [...textOf(file).matchAll(/^\|(.*)\|$/gm)].map(([, row]) => row!.split("|").map((cell) => cell.trim()));
+const numberIn = (text: string): number => Number.parseFloat(text.replaceAll(",", ""));
+const benchmarks = "docs/explanation/benchmarks.md";
+
+test("every published ratio is the quotient of the figures beside it, and is above 1 if ringcache is better", () => {
+  const figures =
+    /([\d.,]+)([^\d|/(]*) [|/] ([\d.,]+)([^\d|(]*)(?: \| | \()([\d.,]+)(?:\)| \|$| \| [\d.]+ \/)/gm;
+  const all = [...textOf(benchmarks).split("## Memory and hit ratio")[0]!.matchAll(figures)];
+  expect(all.length).toBeGreaterThan(100);
+  const wrong = all.filter(([, ours, , theirs, unit, ratio]) => {
+    const quotient = numberIn(ours!) / numberIn(theirs!);
+    const expected = /[mµ]s|MB/.test(unit!) ? 1 / quotient : quotient;
+    return Math.abs(numberIn(ratio!) - expected) > Math.max(0.0051, expected / 19);
+  });
+  expect(wrong.map(([text]) => text)).toEqual([]);
+});
+
+test("the README repeats the ratios of the benchmarks page, including its worst row", () => {
+  const ratios = rowsOf(benchmarks).map(([label, ...cells]) => [
+    label,
+    ...cells.slice(0, 4).map((cell) => /\((.*)\)/.exec(cell)?.[1] ?? cell),
+  ]);
+  const headline = rowsOf("README.md").filter((row) => row.length === 5 && /^\d/.test(row[1]!));
+  expect(ratios).toEqual(expect.arrayContaining(headline));
+  expect(headline.map(([label]) => label)).toContain("A crowd of 10,000 users");
+});

@@ -12,15 +12,24 @@ function caseOf(bench: string, name: string): Case {
   return found;
 }
 
-/** Above 1, ringcache is better. In `applications` and `cluster`, the stored ratios of times are the other way round. */
-export function ratioOf(bench: string, name: string): number {
-  const [, , ratio, unit] = caseOf(bench, name);
-  return ["applications", "cluster"].includes(bench) && /^[mµ]s/.test(unit) ? 1 / ratio : ratio;
+/** Two significant digits, or three after a leading 1, where rounding to two could change a figure by 5%. */
+const rounded = (value: number): number =>
+  Number(value.toPrecision(value.toExponential().startsWith("1") ? 3 : 2));
+const figure = (value: number): string =>
+  rounded(value).toLocaleString("en-US", { maximumSignificantDigits: 3 });
+
+/** The quotient of two figures as they are published, so that a reader's division agrees. Above 1, ringcache is better. */
+function quotientOf([value, baseline, , unit]: Case): number {
+  const quotient = rounded(value) / rounded(baseline);
+  return /^([mµ]s|MB)/.test(unit) ? 1 / quotient : quotient;
 }
 
-const figure = (value: number): string => value.toLocaleString("en-US", { maximumSignificantDigits: 2 });
+export const ratioOf = (bench: string, name: string): number => quotientOf(caseOf(bench, name));
+
 export const ratioText = (ratio: number): string =>
-  ratio >= 10 ? figure(ratio) : ratio.toFixed(ratio < 0.5 ? 2 : 1);
+  ratio >= 10
+    ? ratio.toLocaleString("en-US", { maximumSignificantDigits: 2 })
+    : ratio.toFixed(ratio < 0.95 ? 2 : 1);
 
 /** `rows` maps each row's label to the argument of `cellsOf`. */
 function table(head: string[], rows: Labels, cellsOf: (name: string) => string[]): string {
@@ -49,13 +58,13 @@ const headlineRows: Labels = {
   "100 active users, delayed links": "4 workers: delayed",
   "Visits of ten requests": "visits:",
   "Visits of ten requests, delayed links": "visits: delayed",
+  "A crowd of 10,000 users": "10,000 users:",
   "100 users, against bentocache": "tuned baseline:",
   "100 users, eight workers": "8 workers:",
 };
 
 export const webRows: Labels = {
   ...headlineRows,
-  "A crowd of 10,000 users": "10,000 users:",
   "100 users, exact rate limit": "exact limit:",
 };
 
@@ -78,11 +87,30 @@ function webGrid(corner: string, rows: Labels, columns: Labels, cellOf: (name: s
 
 function pair(bench: string, name: string): string {
   const [value, baseline, , unit] = caseOf(bench, name);
-  const suffix = unit.replace("requests/s", "per s").replace(/^(calls|processes|% of a core)$/, "");
+  const suffix = unit
+    .replace("requests/s", "per s")
+    .replace("/request", "")
+    .replace(/^(calls|processes|% of a core)$/, "");
   return `${figure(value)} / ${figure(baseline)} ${suffix}`.trimEnd();
 }
 
 const webPair = (name: string): string => pair("web", name);
+
+function pairAndRatio(bench: string, name: string): string {
+  return `${pair(bench, name)} (${ratioText(ratioOf(bench, name))})`;
+}
+
+function queryHeadline(): string {
+  const both = (load: string, measure: string): string =>
+    ["Vendure", "Payload"]
+      .map((name) => ratioText(ratioOf("applications", `${name}, ${load}: ${measure}`)))
+      .join(" and ");
+  return [
+    `When 1% of the requests edit one text column, [two real applications](docs/explanation/benchmarks.md#sql-queries) are ${both("Zipf, local", "mean latency")} times as fast,`,
+    `and need ${both("Zipf, local", "database CPU")} times less database CPU time. With mixed writes, the speed ratios are ${both("Zipf, mixed writes", "mean latency")}, and with 10% writes,`,
+    `${both("changing table", "throughput")}.`,
+  ].join("\n");
+}
 
 const withMemory: Labels = { ...webColumns, Memory: "RSS added" };
 
@@ -129,13 +157,10 @@ function failoverTable(): string {
 const againstRedis = ["ringcache", "Redis"];
 
 function handlersTable(): string {
-  return [
-    comparison("handlers", ["Calls a second", "ringcache, without a replica", "Redis"], {
-      "`handlers`": "handlers, against Redis",
-      "`handle()`": "handle(), against Redis",
-    }),
-    `\`handlers\` reach ${ratioOf("handlers", "handlers, against handle()").toFixed(2)} of the throughput of \`handle()\`.`,
-  ].join("\n\n");
+  return comparison("handlers", ["Calls a second", "ringcache, without a replica", "Redis"], {
+    "`handlers`": "handlers, against Redis",
+    "`handle()`": "handle(), against Redis",
+  });
 }
 
 function updatesTable(): string {
@@ -205,11 +230,11 @@ function featuresTable(): string {
     ["Call", "N", "CPU time, ringcache / Redis", "Ratio", "Growth, call / job", "Stall", "Memory"],
     Object.fromEntries(worst.map((name) => [name.replaceAll("*", "\\*"), name])),
     (name) => {
-      const [value, baseline, ratio, unit, size, growth, jobGrowth, stallMs, peakMegabytes] = cases[name]!;
+      const [value, baseline, , unit, size, growth, jobGrowth, stallMs, peakMegabytes] = cases[name]!;
       return [
         size.toLocaleString("en-US"),
         `${figure(value)} / ${baseline === null ? "–" : figure(baseline)} ${unit}`,
-        ratio === null ? "–" : figure(1 / ratio),
+        baseline === null ? "–" : quotientOf([value, baseline, 0, unit]).toPrecision(2),
         `${figure(growth)} / ${figure(jobGrowth)}`,
         `${figure(stallMs)} ms`,
         `${figure(peakMegabytes)} MB`,
@@ -236,14 +261,15 @@ export const blocks: Labels = {
   machine: [`The figures are from an idle machine with ${describe(machine)}.`, ...otherMachines()].join("\n"),
   headline: webGrid("Traffic", headlineRows, webColumns, (name) => ratioText(ratioOf("web", name))),
   web: [
-    webGrid("ringcache / baseline", webRows, withMemory, webPair),
+    webGrid("ringcache / baseline (ratio)", webRows, withMemory, (name) => pairAndRatio("web", name)),
     [
       `Under the load of 100 users, a one-byte echo takes ${webPair("4 workers: loopback echo p50")} at p50 on loopback.`,
       `With the delay, it takes ${webPair("4 workers: delayed echo p50")} at p50, and ${webPair("4 workers: delayed echo p99")} at p99.`,
     ].join("\n"),
   ].join("\n\n"),
+  "query headline": queryHeadline(),
   queries: grid(
-    "Requests",
+    "With / without (ratio)",
     inBothApplications({
       "Repeated reads": "repeated reads",
       "1% writes": "Zipf, local",
@@ -253,7 +279,7 @@ export const blocks: Labels = {
       "1% writes, distant database": "Zipf, 1 ms delay",
     }),
     { "Mean latency": "mean latency", "p99 latency": "p99 latency", "Database CPU time": "database CPU" },
-    (name) => ratioText(ratioOf("applications", name)),
+    (name) => pairAndRatio("applications", name),
   ),
   "uncachable queries": [
     comparison("applications", ["Requests a second", "With ringcache", "Without"], {

@@ -53,7 +53,7 @@ async function walkThrough(printed: readonly string[], store: string): Promise<s
 }
 
 test("the README's three servers share a key through NATS", async () => {
-  const [startNats, ...commands] = commandsOf("../README.md", "Three servers on NATS");
+  const [startNats, ...commands] = commandsOf("../README.md", "To serve other languages");
   const [program, ...args] = startNats!.split(" ");
   expect(program).toBe("nats-server");
   // Only the printed arguments may enable JetStream.

@@ -414,9 +414,11 @@ test("no type error is suppressed", () => {
 /** Splits identifiers, so that a pattern for a word also finds it inside a name. */
 const wordsOf = (text: string): string => text.replace(/([a-z\d])([A-Z])/g, "$1 $2").replaceAll("_", " ");
 
-/** The glossary in `docs/contributing/architecture.md` has the terms to use instead. */
-const retiredWords =
-  /\b(door|(door)?keeper|lineage|receipt|reign|office|standing|sighting|contacts|burial|bur(y|ied|ies)|onlooker|absences|landing|piece|tidier|outlet|patience|defect|planted|near cop(y|ie))s?\b/i;
+/**
+ * Earlier names of concepts that the glossary in `docs/contributing/architecture.md` now calls something else. A reader
+ * would take each for a second concept.
+ */
+const retiredWords = /\b(door|(door)?keeper|lineage|reign|defect|near cop(y|ie))s?\b/i;
 /** These have ordinary meanings elsewhere, so they are refused only in the identifiers of the core. */
 const retiredInCore = /\b(table|row|backup(?!s)|fill(?!\()|settled|turn|evidence)s?\b/i;
 const core =
@@ -428,10 +430,9 @@ const releasedNames: readonly [name: RegExp, files: RegExp][] = [
   [/["`]defect["`]|defect-survived|door-(failed|full)|ringcache_defects_total|ringcache\.door/g, /./],
   // A log field and metric label.
   [/\b(doors?|defect)\b/g, /^src\/telemetry\/(log-events|metrics\/(data-metrics|process))\.ts/],
-  [/\bdoors?[:=]|line\.door/g, /client-listener|secure-port|protected|(users|descriptors|metrics)\./],
+  [/\bdoors?[:=]|line\.door/g, /client-listener|secure-port|protected|users\./],
   // Fields on the wire and on disk.
-  [/\b(lineage|settled)\b/g, /(ancestry|transfer)-wire|saved-partitions|attic-merge\.test|store-service/],
-  [/\bstanding\b/g, /reports\/cluster-(view|warnings)\.ts/],
+  [/\b(lineage|settled)\b/g, /(ancestry|transfer)-wire|saved-partitions/],
   [/\blastTable\b/g, /^src\/ring\//],
   [/\brows\b/g, /map-wire/],
   // Exports and their members.
@@ -448,11 +449,14 @@ function retiredWordsIn(sources: readonly Source[], retired: RegExp): string[] {
   );
 }
 
-test("retired words appear only in released names", () => {
+test("in the source and the manual, retired words appear only in released names", () => {
   expect(retiredWordsIn([{ path: "src/door.ts", text: "endReign()" }], retiredWords)).toHaveLength(2);
-  const sources = ["src", "tests", "bench", "scripts"]
-    .flatMap((folder) => sourcesUnder(folder, /\.(ts|mjs|js)$/))
-    .filter(({ path }) => path !== "tests/repository/tidy.test.ts");
+  // The manual gives released names as code.
+  const manual = sourcesUnder("docs", /\.md$/).map(({ path, text }) => ({
+    path,
+    text: text.replace(/`[^`\n]*`/g, ""),
+  }));
+  const sources = [...shipped, ...sourcesUnder("src", /\.js$/), ...manual];
   expect(retiredWordsIn(sources, retiredWords)).toEqual([]);
 });
 

@@ -110,7 +110,7 @@ async function expectToFollowDatabase(project: string): Promise<void> {
   await expect.poll(() => one.evaluate("queries.sync().catch(String)")).toBeUndefined();
 }
 
-const flagInReadme = /```sh\n(.*?)```/s.exec(sectionOf("../README.md", "Automatic queries"))![1]!;
+const flagInReadme = /```sh\n(.*?)```/s.exec(sectionOf("../README.md", "To take load off PostgreSQL"))![1]!;
 const server = `import { createServer } from "node:http"; import pg from "pg";
   const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
   const server = createServer(async (request, response) => {

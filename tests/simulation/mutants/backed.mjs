@@ -22,7 +22,7 @@ export const backed = {
   /** An update of a backed cache ignores the version that it has read. */
   updateAnyVersion: [{ file: operations, code: "!isUnchanged", becomes: "false" }],
   /** A flush leaves out the entries that another process has claimed. */
-  flushSkipsClaimed: [{ file: operations, code: "flags === 0", becomes: "true" }],
+  flushSkipsClaimed: [{ file: operations, code: "!isForced", becomes: "true" }],
   /** An unsaved entry from a disk is served without asking the database. */
   trustUnsavedFromDisk: [
     {
