@@ -14,6 +14,7 @@ import {
   peerTlsModes,
   roles,
 } from "../config/config.ts";
+import type { Duration } from "../config/durations.ts";
 import {
   canHoldOptions,
   described,
@@ -32,6 +33,7 @@ import { parseStoreAddress, type StoreAddress } from "../coordination/address.ts
 import { MemoryStore } from "../coordination/memory.ts";
 import { type NatsFiles, natsFileNames } from "../coordination/nats/files.ts";
 import { parseBoolean, parseChoice } from "../input/choice.ts";
+import { parseDurationMs } from "../input/duration.ts";
 import type { CertificateFiles } from "../net/tls/certificates.ts";
 import { defaultLog } from "../telemetry/default-log.ts";
 import { guarded, type Log, reworded, silentLog } from "../telemetry/log.ts";
@@ -48,11 +50,14 @@ export class Embedded {
 }
 brand(Embedded, "Embedded");
 
+/** An option whose name ends in `Ms` takes a number of milliseconds, or a string with a unit. */
+type WithDurations<T> = { [Name in keyof T]: Name extends `${string}Ms` ? Duration : T[Name] };
+
 /**
  * `docs/reference/api.md` lists defaults and bounds. `advertiseHost` defaults to the address from which this machine reaches the
  * coordination store. An address that doesn't belong to this node is rejected.
  */
-export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageConfig>> {
+export interface MemberOptions extends Partial<WithDurations<Omit<NodeConfig, keyof StorageConfig>>> {
   /**
    * Where the nodes agree on membership and ownership: a folder such as `"./.ringcache"` for the processes of one
    * machine, a `postgres://` URL, a `nats://` URL, or an embedded cluster. Default: `RINGCACHE_COORDINATION`,
@@ -137,6 +142,12 @@ export function memberOptionsOf<T extends MemberOptions>(
     peerTls: peerTlsModes,
   })) {
     options[name] = parseChoice(options[name], choices) ?? options[name];
+  }
+  for (const [name, value] of Object.entries(options)) {
+    if (!name.endsWith("Ms") || typeof value !== "string") continue;
+    // Rounded as on the command line. Invalid text is kept, so that `checkConfig` can quote it.
+    const ms = Math.round(parseDurationMs(value));
+    if (!Number.isNaN(ms)) options[name] = ms;
   }
   if (!(options.coordination instanceof Embedded)) selectCluster(options);
   // Make a folder's path absolute, because a start may be retried after the working directory has changed.
@@ -249,7 +260,7 @@ function checkedLog(log: Log): Log {
 const stringOptionNames = configNames.filter((name) => typeof defaultNodeConfig[name] === "string");
 
 /** Rejects invalid settings now, because they would otherwise cause obscure failures much later. */
-function checkConfig(config: NodeConfig & Record<string, unknown>): void {
+function checkConfig(config: Record<string, unknown>): void {
   for (const name of stringOptionNames) {
     if (typeof config[name] !== "string") refuse(`${name} must be a string, not ${described(config[name])}`);
   }
@@ -264,6 +275,7 @@ function checkConfig(config: NodeConfig & Record<string, unknown>): void {
   for (const [name, { min, max }] of Object.entries({ ...bounds.ranges, leaseMs })) {
     const value = config[name];
     if (typeof value === "number" && Number.isInteger(value) && value >= min && value <= max) continue;
-    refuse(`${name} must be a whole number from ${min} to ${max}, not ${described(value)}`);
+    const unit = name.endsWith("Ms") ? ' milliseconds, or a duration such as "3s" in that range' : "";
+    refuse(`${name} must be a whole number from ${min} to ${max}${unit}, not ${described(value)}`);
   }
 }

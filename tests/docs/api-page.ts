@@ -132,13 +132,17 @@ function optionItemOf({ name, declaration, text }: Member): string {
   const syntax = rowOf(bounds.names)?.bound;
   const value = rowOf({ ...defaultNodeConfig }) ?? "";
   const preset = name === "node" ? "the host name and a unique suffix" : code(JSON.stringify(value));
+  const isDuration = name.endsWith("Ms");
   const notes = [
-    range && `An integer from ${range.min} to ${range.max}.`,
+    range && `${isDuration ? "In milliseconds, an" : "An"} integer from ${range.min} to ${range.max}.`,
     syntax && `Must be ${syntax}.`,
     value !== "" && !/default/i.test(text) && `Default: ${preset}.`,
   ];
   return itemOf({
-    declaration: declaration.replace(/^readonly \w+\??/, name === "coordination" ? name : `${name}?`),
+    // `MemberOptions` widens the numbers of `NodeConfig`.
+    declaration: isDuration
+      ? `${name}?: Duration`
+      : declaration.replace(/^readonly \w+\??/, name === "coordination" ? name : `${name}?`),
     text: [text, ...notes].filter(Boolean).join(" "),
   });
 }

@@ -381,7 +381,7 @@ test("the API reference describes every option that sharedCache accepts, the com
   const common = chapter.split("### ")[1]!;
   expect(common).toMatch(/^Common options/);
   expect(namesIn(common)).toEqual(expect.arrayContaining(["coordination", "redis", "platform", "backups"]));
-  expect(chapter).toMatch(/`heartbeatMs\?: number`.* from 10 to 60000\. Default: `1000`/);
+  expect(chapter).toMatch(/`heartbeatMs\?: Duration`.* from 10 to 60000\. Default: `1000`/);
 });
 
 test("every public method of Cache has a section in the API reference, with an example that calls it", () => {

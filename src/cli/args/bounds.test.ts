@@ -1,11 +1,13 @@
 /** The command line and the library accept the same values. The expected bounds are written out, so that none narrows unnoticed. */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { bounds } from "../../config/bounds.ts";
-import { sharedCache } from "../../index.ts";
+import { createCache, Embedded, sharedCache } from "../../index.ts";
 import { checkedConfigOf } from "../../library/node/node-options.ts";
+import { joinRing } from "../../ring/index.ts";
+import { memberOptionNames, memberOptionsOf } from "../../ring/member-options.ts";
 import { parse } from "./parse.ts";
 
 const ranges = {
@@ -70,6 +72,48 @@ test.each(cases)("the command line and the library agree on the bounds of %s", (
     expect(command).toThrow(flagOf(name));
     expect(library).toThrow(`${name} must be`);
   }
+});
+
+/** Every public member of any entry point whose name says that it takes milliseconds. */
+const publicApi = readFileSync(new URL("../../../tests/package/public-api.txt", import.meta.url), "utf8");
+const millisecondNames = [...new Set(publicApi.match(/\b\w+Ms\b/g))] as (keyof typeof ranges)[];
+
+test("the public types list the same millisecond options as the table of bounds", () => {
+  const bounded = Object.keys(bounds.ranges).filter((name) => name.endsWith("Ms"));
+  expect(millisecondNames.toSorted()).toEqual(bounded.sort());
+});
+
+test.each(millisecondNames)("%s takes a duration as it takes its milliseconds", (name) => {
+  const configWith = (value: unknown) => {
+    const given = { heartbeatMs: 10, leaseMs: 600_000, [name]: value };
+    return checkedConfigOf(memberOptionsOf(given, memberOptionNames, "sharedCache"));
+  };
+  const [min, max] = ranges[name];
+  // 4.03 * 1000 is slightly above 4030.
+  const accepted = { "4.03s": 4_030, "1 min": 60_000, [`${min}ms`]: min, [`${max / 1_000}s`]: max };
+  for (const [text, ms] of Object.entries(accepted)) expect(configWith(text)).toEqual(configWith(ms));
+  const rule = `${name} must be a whole number from ${min} to ${max} milliseconds, or a duration such as "3s" in that range`;
+  expect(() => configWith(`${max + 1}ms`)).toThrow(`${rule}, not ${max + 1}`);
+  for (const text of ["soon", "", "3000", "-1s"])
+    expect(() => configWith(text)).toThrow(`${rule}, not "${text}"`);
+});
+
+test("createCache and joinRing convert durations", async () => {
+  const options = { partitions: 4, heartbeatMs: "0.5s", leaseMs: "4s" } as const;
+  await using cache = await createCache({ ...options, coordination: new Embedded() });
+  const ring = await joinRing({ ...options, coordination: new Embedded() });
+  onTestFinished(() => ring.close());
+  for (const { config } of [cache.node.ring, ring])
+    expect(config).toMatchObject({ heartbeatMs: 500, leaseMs: 4_000 });
+});
+
+test("sharedCache starts its thread with a duration, which equals the milliseconds of a later call", async () => {
+  const coordination = mkdtempSync(join(tmpdir(), "ringcache-bounds-"));
+  onTestFinished(() => rmSync(coordination, { recursive: true, force: true }));
+  await using cache = sharedCache({ coordination, partitions: 4, leaseMs: "4s" });
+  await cache.whenJoined();
+  await sharedCache({ coordination, leaseMs: 4_000 }).close();
+  expect(() => sharedCache({ coordination, leaseMs: "5s" })).toThrow("can't change leaseMs");
 });
 
 test.each([".a..b.", ".."])('sharedCache runs with the node ID %j and "auto" sizes', async (node) => {
