@@ -8,6 +8,7 @@
 
 import type { Runtime } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
+import { LogThrottle } from "../telemetry/log-throttle.ts";
 import { TransferAdmission } from "./admission.ts";
 
 /** A client connection or internal queue that holds memory. */
@@ -69,8 +70,7 @@ export class BufferBudget {
   readonly #queues = new Set<BufferHolder>();
   #transitBytes: () => number = () => 0;
   #sumBytes = 0;
-  #loggedAtMs = Number.NEGATIVE_INFINITY;
-  #unlogged = 0;
+  readonly #logThrottle = new LogThrottle(logEveryMs);
 
   constructor({ sizeBytesMax, runtime, log }: BufferBudgetOptions) {
     this.sizeBytesMax = sizeBytesMax;
@@ -203,17 +203,14 @@ export class BufferBudget {
     const bytes = this.#reports.get(holder)!.bytes;
     this.gone(holder);
     this.closed++;
-    this.#unlogged++;
     if (!this.isFreeing) this.#runtime.soon(this.#freed);
     this.isFreeing = true;
     holder.closeForMemory!();
-    const nowMs = this.#runtime.monotonicMs();
-    if (nowMs - this.#loggedAtMs < logEveryMs) return;
+    const closed = this.#logThrottle.admit(this.#runtime.monotonicMs());
+    if (closed === 0) return;
     this.#log.warn(
-      { event: "buffers-full", closed: this.#unlogged, bytes, maxBuffersBytes: this.sizeBytesMax },
+      { event: "buffers-full", closed, bytes, maxBuffersBytes: this.sizeBytesMax },
       `client buffers exceed --max-buffers (${Math.round(this.sizeBytesMax / 1024 ** 2)} MB): disconnected the largest client`,
     );
-    this.#loggedAtMs = nowMs;
-    this.#unlogged = 0;
   }
 }

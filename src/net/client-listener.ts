@@ -7,6 +7,7 @@
 
 import { keptAlive, type Runtime, sleep } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
+import { LogThrottle } from "../telemetry/log-throttle.ts";
 import { listenOn, type PortServer } from "./listening.ts";
 
 /**
@@ -56,9 +57,7 @@ export class ClientListener<C extends { destroy(): void }> {
   readonly #leaving = new Set<C>();
   /** The total number of accepted connections. */
   #accepted = 0;
-  /** The number of refusals already logged. */
-  #logged = 0;
-  #loggedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #logThrottle = new LogThrottle(logEveryMs);
   #drained: Promise<void> | undefined;
 
   constructor(options: ClientListenerOptions<C>) {
@@ -143,14 +142,12 @@ export class ClientListener<C extends { destroy(): void }> {
   #logRefusal(): void {
     const { api, connectionsMax, runtime, log } = this.#options;
     this.refused++;
-    const nowMs = runtime.monotonicMs();
-    if (nowMs - this.#loggedAtMs < logEveryMs) return;
+    const refused = this.#logThrottle.admit(runtime.monotonicMs());
+    if (refused === 0) return;
     log.warn(
-      { event: "door-full", door: api, connectionsMax, refused: this.refused - this.#logged },
+      { event: "door-full", door: api, connectionsMax, refused },
       `the ${api === "http" ? "HTTP" : "Redis"} server reached its limit of ${connectionsMax} connections; new ones are refused`,
     );
-    this.#loggedAtMs = nowMs;
-    this.#logged = this.refused;
   }
 
   /**

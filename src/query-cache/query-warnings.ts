@@ -1,7 +1,9 @@
 /** Reports a query cache's problems, each at most once a minute. Without a logger, each becomes one process warning. */
+
 import { isStillJoining } from "../library/node/joining.ts";
 import type { Host } from "../library/requests/host.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
+import { LogThrottle } from "../telemetry/log-throttle.ts";
 import { needsTriggers, type Refusal } from "./refusals.ts";
 
 const logEveryMs = 60_000;
@@ -12,7 +14,8 @@ export class QueryWarnings {
   readonly #host: Host;
   readonly #database: string;
   readonly #isAuto: boolean;
-  readonly #loggedAtMs = new Map<string, number>();
+  /** By reason. */
+  readonly #throttles = new Map<string, LogThrottle>();
 
   constructor(host: Host, database: string, isAuto: boolean) {
     this.#host = host;
@@ -44,17 +47,18 @@ export class QueryWarnings {
   #warn(fields: { event: "queries-bypassed" | "queries-degraded"; error: string }, message: string): void {
     const { log, runtime } = this.#host.handle;
     const nowMs = runtime.monotonicMs();
-    const lastMs = this.#loggedAtMs.get(fields.error);
-    if (lastMs === undefined ? !this.#makeRoom(nowMs) : nowMs - lastMs < logEveryMs) return;
-    this.#loggedAtMs.set(fields.error, nowMs);
+    const isNew = !this.#throttles.has(fields.error);
+    if (isNew && this.#makeRoom(nowMs)) this.#throttles.set(fields.error, new LogThrottle(logEveryMs));
+    if (!this.#throttles.get(fields.error)?.admit(nowMs)) return;
     log.warn({ ...fields, database: this.#database }, message);
-    if (lastMs === undefined) warnUnlessLogged(log, message, "RINGCACHE_QUERIES");
+    if (isNew) warnUnlessLogged(log, message, "RINGCACHE_QUERIES");
   }
 
+  /** A running throttle is never dropped, so a flood of distinct reasons logs at most `reasonsMax` lines a minute. */
   #makeRoom(nowMs: number): boolean {
-    const all = this.#loggedAtMs;
+    const all = this.#throttles;
     if (all.size >= reasonsMax)
-      for (const [reason, atMs] of all) if (nowMs - atMs >= logEveryMs) all.delete(reason);
+      for (const [reason, throttle] of all) if (throttle.isIdle(nowMs)) all.delete(reason);
     return all.size < reasonsMax;
   }
 }

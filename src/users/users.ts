@@ -1,8 +1,10 @@
 /** The users of this process's Redis and HTTP servers, and their authentication. */
+
 import { createHmac, randomBytes } from "node:crypto";
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
+import { LogThrottle } from "../telemetry/log-throttle.ts";
 import { Checks } from "./checks.ts";
 import { Failures } from "./failures.ts";
 import { hashOf, matchesHash } from "./password.ts";
@@ -47,9 +49,7 @@ export class Users {
   /** A dummy hash that is checked for unknown users. */
   #dummyHash: Promise<string> | undefined;
   readonly #listeners = new Set<() => void>();
-  #minuteMs = Number.NEGATIVE_INFINITY;
-  #lines = 0;
-  #unlogged = 0;
+  readonly #logThrottle = new LogThrottle(60_000, linesPerMinute);
 
   constructor(users: readonly User[], runtime: Runtime, log: Log) {
     this.#users = byName(users);
@@ -160,21 +160,13 @@ export class Users {
 
   /** Logs a failed login. An unknown user name is omitted, because it might be a password. */
   #logFailure({ api, address }: LoginOrigin, user: User | undefined): void {
-    const nowMs = this.#runtime.monotonicMs();
-    if (nowMs - this.#minuteMs >= 60_000) {
-      this.#minuteMs = nowMs;
-      this.#lines = 0;
-    }
-    if (++this.#lines > linesPerMinute) {
-      this.#unlogged++;
-      return;
-    }
+    const failures = this.#logThrottle.admit(this.#runtime.monotonicMs());
+    if (failures === 0) return;
     const who = user === undefined ? "an unknown user" : `the user ${user.name}`;
     this.#log.warn(
-      { event: "auth-failed", door: api, address, user: user?.name ?? "", unlogged: this.#unlogged },
+      { event: "auth-failed", door: api, address, user: user?.name ?? "", unlogged: failures - 1 },
       `authentication failed for ${who} from ${address}`,
     );
-    this.#unlogged = 0;
   }
 
   #nameOf({ name, password }: Credentials): string {

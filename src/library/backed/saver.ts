@@ -10,6 +10,7 @@ import type { ClaimTerms } from "../../engine/operations/backed.ts";
 import type { UnsavedReport } from "../../reports/unsaved-report.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { warnUnlessLogged } from "../../telemetry/default-log.ts";
+import { LogThrottle } from "../../telemetry/log-throttle.ts";
 import { redactedMessageOf } from "../../telemetry/redaction.ts";
 import type { Flushable } from "../lifecycle/unsaved-writes.ts";
 import type { BackedScope } from "./backed-scope.ts";
@@ -48,7 +49,7 @@ export class Saver<V> implements Flushable {
   #coversAll = false;
   #isSavingOverdue = false;
   #isBehind = false;
-  #loggedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #logThrottle = new LogThrottle(logEveryMs);
   #hasWarned = false;
 
   /** Returns the process's only saver for the scope's name. Throws OPTION_INVALID. */
@@ -245,9 +246,8 @@ export class Saver<V> implements Flushable {
     this.#running.set(pass, running);
     await running;
     this.#running.delete(pass);
-    const nowMs = this.#runtime.monotonicMs();
-    if (pass.error?.code !== "SAVE_FAILED" || nowMs < this.#loggedAtMs + logEveryMs) return;
-    this.#loggedAtMs = nowMs;
+    if (pass.error?.code !== "SAVE_FAILED" || this.#logThrottle.admit(this.#runtime.monotonicMs()) === 0)
+      return;
     const { host, namespace: name } = this.#scope;
     const err = new Error(redactedMessageOf(pass.error.cause));
     host.handle.log.warn({ event: "save-failed", name, err }, this.#messageOf(pass.error));

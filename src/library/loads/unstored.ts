@@ -4,6 +4,7 @@ import { isError, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { defaultLog, warnUnlessLogged } from "../../telemetry/default-log.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { LogThrottle } from "../../telemetry/log-throttle.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import { redactedMessageOf } from "../../telemetry/redaction.ts";
 import { isUnavailable } from "../requests/circuit-breaker.ts";
@@ -30,9 +31,7 @@ export class UnstoredReporter {
   readonly #warnedCodes = new Set<string>();
   /** By key: how many of its values could not be decoded, and the version of the last. */
   readonly #undecodable = new Map<string, { readonly times: number; readonly lsn: number }>();
-  /** The number of unstored values since the last log message. */
-  #values = 0;
-  #loggedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #logThrottle = new LogThrottle(logEveryMs);
 
   constructor(runtime: Runtime, log: Log) {
     this.#runtime = runtime;
@@ -49,17 +48,14 @@ export class UnstoredReporter {
     else this.#logThrottled(counts, why);
   }
 
-  #logThrottled(counts: NamespaceCounts, why: unknown): void {
-    this.#values++;
-    const nowMs = this.#runtime.monotonicMs();
-    if (nowMs - this.#loggedAtMs < logEveryMs) return;
-    const [values, { namespace }, error] = [this.#values, counts, redactedMessageOf(why)];
+  #logThrottled({ namespace }: NamespaceCounts, why: unknown): void {
+    const values = this.#logThrottle.admit(this.#runtime.monotonicMs());
+    if (values === 0) return;
+    const error = redactedMessageOf(why);
     this.#log.warn(
       { event: "values-unstored", namespace, values, error },
       `loaded values were not stored: ${error}`,
     );
-    this.#values = 0;
-    this.#loggedAtMs = nowMs;
   }
 
   /** Records that this version of a key's value was stored, but could not be decoded. */

@@ -2,11 +2,13 @@
  * A TLS listener. Certificates are reloaded without affecting open connections. Pending handshakes are
  * limited in number and duration, because the server's connection limit doesn't cover them yet.
  */
+
 import type { Socket } from "node:net";
 import type { Server, TlsOptions } from "node:tls";
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { LogThrottle } from "../../telemetry/log-throttle.ts";
 import { clientAddress } from "../addresses.ts";
 import type { PortServer } from "../listening.ts";
 import type { Certificates } from "./certificates.ts";
@@ -102,22 +104,19 @@ const plainCodes = new Set(["ERR_SSL_HTTP_REQUEST", "ERR_SSL_WRONG_VERSION_NUMBE
 
 /** Logs failed handshakes for the operator, because the client learns little about the cause. */
 function logFailures(server: Server, { api, runtime, log }: SecurePortOptions): void {
-  let failures = 0;
-  let loggedAtMs = Number.NEGATIVE_INFINITY;
+  const throttle = new LogThrottle(logEveryMs);
   // An HTTPS server's own listener would treat the failure as a bad request.
   server.removeAllListeners("tlsClientError");
   server.on("tlsClientError", (error: TlsError, socket) => {
     socket.destroy();
     // The client disconnected, as TCP health checks do.
     if (error.code === "ECONNRESET") return;
-    failures++;
-    if (runtime.monotonicMs() - loggedAtMs < logEveryMs) return;
-    loggedAtMs = runtime.monotonicMs();
+    const failures = throttle.admit(runtime.monotonicMs());
+    if (failures === 0) return;
     const why = plainCodes.has(error.code ?? "")
       ? "the client doesn't use TLS"
       : (error.reason ?? messageOf(error));
     const fields = { door: api, failures, address: clientAddress(socket), error: why };
     log.warn({ event: "tls-failed", ...fields }, `TLS handshake with a client failed: ${why}`);
-    failures = 0;
   });
 }

@@ -1,6 +1,8 @@
 /** Warns, in the status and the log, before the exempt share is full and while counters exceed theirs. */
+
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { LogThrottle } from "../../telemetry/log-throttle.ts";
 import type { Stores } from "../partition/stores.ts";
 
 const exemptPercent = 80;
@@ -11,7 +13,7 @@ const evictionShownMs = 60_000;
 interface Warning {
   readonly event: "exempt-memory-low" | "counters-evicted";
   readonly text: string;
-  loggedAtMs?: number;
+  readonly throttle: LogThrottle;
 }
 
 export interface ShareWarningsOptions {
@@ -32,10 +34,12 @@ export class ShareWarnings {
     const remedy = "raise --max-memory (maxMemory in the library), add a node";
     this.#exempt = {
       event: "exempt-memory-low",
+      throttle: new LogThrottle(logEveryMs),
       text: `sessions and other entries that are exempt from eviction use over ${exemptPercent}% of the memory available to them on ${options.node}, and new ones fail with MEMORY_FULL at 100%: ${remedy}, store fewer, or shorten their TTL`,
     };
     this.#counters = {
       event: "counters-evicted",
+      throttle: new LogThrottle(logEveryMs),
       text: `rate-limit counters exceed their share of memory on ${options.node}, so those of the least active clients are reset early: ${remedy}, or shorten the windows`,
     };
   }
@@ -65,12 +69,9 @@ export class ShareWarnings {
     return 100 * memory.exemptBytes > exemptPercent * availableBytes;
   }
 
-  #log(warning: Warning): void {
-    const { event, text, loggedAtMs = Number.NEGATIVE_INFINITY } = warning;
+  #log({ event, text, throttle }: Warning): void {
     const { runtime, log, stores } = this.#options;
-    const nowMs = runtime.monotonicMs();
-    if (nowMs - loggedAtMs < logEveryMs) return;
-    warning.loggedAtMs = nowMs;
+    if (throttle.admit(runtime.monotonicMs()) === 0) return;
     log.warn({ event, maxMemoryBytes: stores.memory.limitBytes }, text);
   }
 }

@@ -34,6 +34,7 @@ import type { LinkEvent, PeerAddress, PeerIdentity } from "../../peers/messages.
 import type { Peers } from "../../peers/peers.ts";
 import { hasNoAddress } from "../../peers/return-calls.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { LogThrottle } from "../../telemetry/log-throttle.ts";
 import type { Links } from "../decisions/partitions.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/peer-kinds.ts";
@@ -100,7 +101,7 @@ interface TrackedPeer {
   /** The peer answered through the store although its address refused connections. */
   isSuspected: boolean;
   isDead: boolean;
-  warnedAtMs: number;
+  readonly logThrottle: LogThrottle;
 }
 
 export function presenceNameOf(clusterName: string, { incarnation }: PeerIdentity): string {
@@ -420,9 +421,7 @@ export class CrashDetector extends EventEmitter<CrashDetectorEvents> {
     if (hasNoAddress(known.member)) return;
     const { log, runtime } = this.#options;
     known.isSuspected = true;
-    const nowMs = runtime.monotonicMs();
-    if (nowMs - known.warnedAtMs < warnEveryMs) return;
-    known.warnedAtMs = nowMs;
+    if (known.logThrottle.admit(runtime.monotonicMs()) === 0) return;
     const { id } = known.member;
     const address = formatAddress(known.member);
     log.warn({ event: "address-suspected", member: id, address, found: refusal }, describe(known));
@@ -453,6 +452,6 @@ function newTrackedPeer(member: Member): TrackedPeer {
     checkedAtMs: never,
     isSuspected: false,
     isDead: false,
-    warnedAtMs: never,
+    logThrottle: new LogThrottle(warnEveryMs),
   };
 }

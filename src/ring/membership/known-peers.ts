@@ -2,9 +2,11 @@
  * Decides whose requests this node serves: those of the processes that its own coordination store has listed. A node on
  * a copy of that store has the cluster secret and the members' addresses, but registers only in the copy.
  */
+
 import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
 import type { PeerAccess, PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { LogThrottle } from "../../telemetry/log-throttle.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { memberOf } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/peer-kinds.ts";
@@ -30,7 +32,7 @@ export class KnownPeers implements PeerAccess {
    */
   readonly publicKinds: readonly number[] = [PeerKind.peerLease, PeerKind.lastMap];
   readonly #options: KnownPeersOptions;
-  #warnedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #logThrottle = new LogThrottle(warnEveryMs);
 
   constructor(options: KnownPeersOptions) {
     this.#options = options;
@@ -74,9 +76,7 @@ export class KnownPeers implements PeerAccess {
 
   #warn({ id }: PeerIdentity): void {
     const { log, runtime } = this.#options;
-    const nowMs = runtime.monotonicMs();
-    if (nowMs - this.#warnedAtMs < warnEveryMs) return;
-    this.#warnedAtMs = nowMs;
+    if (this.#logThrottle.admit(runtime.monotonicMs()) === 0) return;
     log.warn(
       { event: "peer-unknown", peer: id },
       `refused the requests of ${id}, which has the cluster secret but was not found in the coordination store: it may be using a copy of the store`,

@@ -15,6 +15,7 @@ import { formatAddress } from "../../net/addresses.ts";
 import type { IncomingRequest, PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { LogThrottle } from "../../telemetry/log-throttle.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
 import type { LastMap } from "../membership/member-record.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -73,7 +74,7 @@ export class MapRestorer {
    * only the very latest maps.
    */
   #wasLeasedAtLoss = false;
-  #loggedAtMs = Number.NEGATIVE_INFINITY;
+  #logThrottle = new LogThrottle(logEveryMs);
   #running = false;
   #stopped = false;
 
@@ -325,10 +326,10 @@ export class MapRestorer {
 
   #logBlocked(awaited: readonly Member[], why: string): void {
     const { log, runtime } = this.#options;
-    const nowMs = runtime.monotonicMs();
     const text = `the coordination store has no partition map, and this node can't restore its own: ${why}`;
-    if (text === this.#waitsFor && nowMs - this.#loggedAtMs < logEveryMs) return;
-    this.#loggedAtMs = nowMs;
+    // A new reason is logged at once.
+    if (text !== this.#waitsFor) this.#logThrottle = new LogThrottle(logEveryMs);
+    if (this.#logThrottle.admit(runtime.monotonicMs()) === 0) return;
     this.#waitsFor = text;
     log.error({ event: "restore-waits", missing: namesOf(awaited) }, text);
   }
