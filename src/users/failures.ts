@@ -4,8 +4,10 @@
  * nothing. A client with the right password queues behind others at its address, but doesn't count as a
  * failure. When the queue overflows, repeated attempts for the same user name are rejected first.
  */
+
 import { isIPv6 } from "node:net";
 import { RingcacheError } from "../base/errors.ts";
+import { RecentMap } from "../base/recent-map.ts";
 import type { Runtime } from "../base/runtime.ts";
 
 const freeFailures = 5;
@@ -15,7 +17,7 @@ const forgottenMs = 60_000;
 /** Limits on queued attempts per address: normally, and while it is throttled to one per second. */
 const waitingMax = 1_000;
 const slowedMax = 10;
-const addressesMax = 10_000;
+const addressesKept = 10_000;
 
 interface Attempts {
   /** Reset after a minute without failures. */
@@ -44,8 +46,7 @@ export interface Attempt {
 
 export class Failures {
   readonly #runtime: Runtime;
-  /** In the order of their last attempt. */
-  readonly #byAddress = new Map<string, Attempts>();
+  readonly #byAddress = new RecentMap<Attempts>(addressesKept);
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -93,10 +94,7 @@ export class Failures {
       waiting: [],
     };
     if (attempts.inFlight === 0 && nowMs - attempts.failedAtMs > forgottenMs) attempts.failures = 0;
-    this.#byAddress.delete(network);
-    this.#byAddress.set(network, attempts);
-    if (this.#byAddress.size > addressesMax) this.#byAddress.delete(this.#byAddress.keys().next().value!);
-    return attempts;
+    return this.#byAddress.set(network, attempts);
   }
 }
 

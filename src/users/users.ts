@@ -2,6 +2,7 @@
 
 import { createHmac, randomBytes } from "node:crypto";
 import { RingcacheError } from "../base/errors.ts";
+import { RecentMap } from "../base/recent-map.ts";
 import type { Runtime } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
 import { LogThrottle } from "../telemetry/log-throttle.ts";
@@ -12,7 +13,7 @@ import { SignOuts } from "./sign-outs.ts";
 import type { User } from "./user.ts";
 
 /** The size of the cache of verified credentials, which saves requests from waiting for scrypt. */
-const rememberedMax = 10_000;
+const credentialsKept = 10_000;
 const linesPerMinute = 10;
 
 export interface Credentials {
@@ -41,7 +42,7 @@ export class Users {
   readonly #failures: Failures;
   #users: ReadonlyMap<string, User>;
   /** Verified credentials, keyed by {@link #nameOf}. */
-  readonly #remembered = new Map<string, User>();
+  readonly #remembered = new RecentMap<User>(credentialsKept);
   readonly #inFlight = new Map<string, Check>();
   /** The HMAC key for cached credentials, so that passwords don't stay in this process's memory. */
   readonly #secret = randomBytes(32);
@@ -76,7 +77,7 @@ export class Users {
       return known?.version === user.version ? known : user;
     });
     this.#users = byName(kept);
-    for (const [name, user] of this.#remembered) if (!this.has(user)) this.#remembered.delete(name);
+    for (const [name, user] of this.#remembered.entries()) if (!this.has(user)) this.#remembered.delete(name);
     const names = new Set([...before.keys(), ...this.#users.keys()]);
     for (const user of names) {
       const [old, now] = [before.get(user), this.#users.get(user)];
@@ -146,7 +147,6 @@ export class Users {
       throw wrongPassword();
     }
     this.#remembered.set(remembered, user);
-    if (this.#remembered.size > rememberedMax) this.#remembered.delete(this.#remembered.keys().next().value!);
     return user;
   }
 

@@ -1,5 +1,7 @@
 /** The `cacheHandler`: pages, route handlers, `fetch` and `unstable_cache`. Next.js creates one per request. */
+
 import { ownString } from "../../base/own-string.ts";
+import { RecentMap } from "../../base/recent-map.ts";
 import { performanceTimeMs, systemRuntime } from "../../base/runtime.ts";
 import { withTimeout } from "../shared/pending-writes.ts";
 import { type Build, staleTag } from "./build.ts";
@@ -8,7 +10,7 @@ import type { Store } from "./store.ts";
 import type { CacheHandler, Durations, FoundValue, GetContext, SetContext, Stored } from "./types.ts";
 
 const tagsHeader = "x-next-cache-tags";
-const trackedReadsMax = 1_024;
+const readsKept = 1_024;
 /** How Next.js represents `revalidate: false`. */
 const foreverSeconds = 0xfffffffe;
 
@@ -28,7 +30,7 @@ export class ClusterCacheHandler implements CacheHandler {
   readonly #store: Store;
   readonly #build: Build;
   /** When each key was read. Its load starts then, so any later revalidation also applies to the loaded value. */
-  readonly #readAtMs = new Map<string, number>();
+  readonly #readAtMs = new RecentMap<number>(readsKept);
   /** The request's `x-prerender-revalidate` header. */
   readonly #revalidationSecret: unknown;
 
@@ -43,7 +45,6 @@ export class ClusterCacheHandler implements CacheHandler {
       ? await this.#getDuringBuild(key, context)
       : ((await this.#store.read(key, () => this.#get(key, context))) ??
         (await this.#getStandIn(key, context)));
-    if (this.#readAtMs.size >= trackedReadsMax) this.#readAtMs.delete(this.#readAtMs.keys().next().value!);
     this.#readAtMs.set(ownString(key), systemRuntime.wallMs());
     return (found as FoundValue | undefined) ?? null;
   }

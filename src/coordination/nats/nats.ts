@@ -1,8 +1,10 @@
 /** Coordination through NATS JetStream. */
+
 import { jetstream, jetstreamManager, type StreamInfo } from "@nats-io/jetstream";
 import { connect, type NatsConnection, type ServerInfo } from "@nats-io/transport-node";
 import { backoff } from "../../base/backoff.ts";
 import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
+import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { CertificateExpiry } from "../../net/tls/expiry.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -67,7 +69,7 @@ const reconnectDelayMs = backoff({ firstMs: 20, maxMs: 767, factor: 1.2 });
 /** Pings can be rare, because request timeouts already detect an unresponsive server. */
 const pingIntervalMs = 120_000;
 /** The number of distinct server errors that are remembered so that each is logged once per connection. */
-const loggedErrorsMax = 100;
+const loggedErrorsKept = 100;
 /** Before this version, a *clustered* server can let two concurrent compare-and-sets both succeed. */
 const clusterVersionMin = [2, 12, 3] as const;
 
@@ -210,7 +212,7 @@ export class NatsCoordination implements Coordination {
   async #follow(): Promise<void> {
     const { connection, log, location } = this.#session;
     // A repeated error is logged only once.
-    const loggedErrors = new Set<string>();
+    let loggedErrors = new RecentMap<true>(loggedErrorsKept);
     for await (const status of connection.status()) {
       if (status.type === "disconnect") {
         this.#session.setStatus("disconnected");
@@ -218,12 +220,11 @@ export class NatsCoordination implements Coordination {
       } else if (status.type === "reconnect") {
         this.#session.setStatus("connected");
         log.info({ event: "nats-reconnected", location }, "Connected to NATS again.");
-        loggedErrors.clear();
+        loggedErrors = new RecentMap(loggedErrorsKept);
       } else if (status.type === "error" && !isUpdateDenied(status.error)) {
         this.#session.onServerError(status.error);
         if (loggedErrors.has(status.error.message)) continue;
-        if (loggedErrors.size >= loggedErrorsMax) loggedErrors.clear();
-        loggedErrors.add(status.error.message);
+        loggedErrors.set(status.error.message, true);
         log.warn({ event: "nats-error", location, error: status.error.message }, "NATS reported an error.");
       }
     }

@@ -8,7 +8,9 @@
  *   too;
  * - for a node behind a transaction pooler, which can hold no lock and keeps a marker row instead.
  */
+
 import { createHash } from "node:crypto";
+import { RecentMap } from "../../base/recent-map.ts";
 import type { Timer } from "../../base/runtime.ts";
 import type { Presence } from "../coordination.ts";
 import type { PostgresConnection } from "./connection.ts";
@@ -29,7 +31,7 @@ interface SessionState {
   /** The names whose locks the session holds. */
   readonly locked: Set<string>;
   /** Names that have replied during this session. Their nodes have reconnected, so they need no grace period. */
-  readonly answered: Set<string>;
+  readonly answered: RecentMap<true>;
   readonly graceEndsAtMs: number;
   isListening: boolean;
 }
@@ -52,7 +54,7 @@ const retryMs = 250;
  * The crash detector probes every 10 ms.
  */
 const suspectEveryMs = 100;
-const answeredMax = 4_096;
+const answeredKept = 4_096;
 /** Bounds the pending replies to pings, because any database role can send pings. */
 const answersMax = 256;
 
@@ -115,8 +117,7 @@ export class PostgresPresence {
     if (channel === this.#replyChannel) {
       const probe = this.#probes.get(payload);
       if (probe === undefined) return;
-      if (this.#state.answered.size >= answeredMax) this.#state.answered.clear();
-      this.#state.answered.add(probe.name);
+      this.#state.answered.set(probe.name, true);
       probe.settle("present");
       return;
     }
@@ -242,5 +243,5 @@ export class PostgresPresence {
 }
 
 function newState(graceEndsAtMs: number): SessionState {
-  return { locked: new Set(), answered: new Set(), graceEndsAtMs, isListening: false };
+  return { locked: new Set(), answered: new RecentMap(answeredKept), graceEndsAtMs, isListening: false };
 }

@@ -1,6 +1,7 @@
 /** Reports loaded values that can't be stored or read back, whose only other symptom is a factory run per call, and refreshes that fail unseen. */
 
 import { isError, RingcacheError } from "../../base/errors.ts";
+import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { defaultLog, warnUnlessLogged } from "../../telemetry/default-log.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -12,7 +13,7 @@ import { isUnavailable } from "../requests/circuit-breaker.ts";
 const logEveryMs = 60_000;
 /** The decoding failures of one key that trigger a warning. One failure is normal after a change of serializer. */
 const undecodableTimes = 3;
-const undecodableKeysMax = 256;
+const undecodableKept = 256;
 
 const remedies: Readonly<Record<string, string>> = {
   FIELD_INVALID: "Return plain data, or give the cache a serializer for it.",
@@ -30,7 +31,7 @@ export class UnstoredReporter {
   readonly #log: Log;
   readonly #warnedCodes = new Set<string>();
   /** By key: how many of its values could not be decoded, and the version of the last. */
-  readonly #undecodable = new Map<string, { readonly times: number; readonly lsn: number }>();
+  readonly #undecodable = new RecentMap<{ readonly times: number; readonly lsn: number }>(undecodableKept);
   readonly #logThrottle = new LogThrottle(logEveryMs);
 
   constructor(runtime: Runtime, log: Log) {
@@ -62,7 +63,6 @@ export class UnstoredReporter {
   addUndecodable(counts: NamespaceCounts, key: string, lsn: number, why: unknown): void {
     const earlier = this.#undecodable.get(key);
     if (earlier?.lsn === lsn) return;
-    if (this.#undecodable.size >= undecodableKeysMax) this.#undecodable.clear();
     const times = (earlier?.times ?? 0) + 1;
     this.#undecodable.set(key, { times, lsn });
     if (times === undecodableTimes) this.#warn("VALUE_UNDECODABLE", counts, why);

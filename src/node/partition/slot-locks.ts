@@ -2,7 +2,9 @@
  * The slot locks and reservations of one owned partition. They exist only in the owner's memory. Blocked requests wait in the router's
  * waiting room, which retries them in arrival order whenever a lock is released.
  */
+
 import { invariant } from "../../base/invariant.ts";
+import { RecentMap } from "../../base/recent-map.ts";
 import { At } from "../../engine/arguments/fields.ts";
 import { Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
 import { mayOverflow } from "../../engine/keyspace/rollback.ts";
@@ -26,7 +28,7 @@ import {
   type TokenOptions,
 } from "../protocol/lock-wire.ts";
 
-const cancelledMax = 256;
+const cancelledKept = 256;
 const tokensPerEpoch = 2 ** 24;
 
 export interface SlotLock {
@@ -78,7 +80,7 @@ export class SlotLocks {
   /** Slots that blocked requests need. Later locks queue behind them, so that wide requests don't starve. */
   readonly #wanted = new Set<number>();
   /** Locks whose release overtook their request. */
-  readonly #cancelled = new Set<string>();
+  readonly #cancelled = new RecentMap<true>(cancelledKept);
   /** The last departed holder whose lock expired. Each of its queued requests would block the others again. */
   #deadHolder: string | undefined;
   #isMember: (incarnation: string) => boolean = () => true;
@@ -189,8 +191,7 @@ export class SlotLocks {
     const name = nameIn(operation);
     const lock = this.#byName.get(name);
     // First, because a release retries the queued requests.
-    if (lock?.hasQueued !== false && this.#cancelled.add(name).size > cancelledMax)
-      this.#cancelled.delete(this.#cancelled.values().next().value!);
+    if (lock?.hasQueued !== false) this.#cancelled.set(name, true);
     if (lock === undefined) return;
     const { timeMicros } = optionsIn(operation);
     if (timeMicros > 0) this.#options.clock.record(lock.slots, timeMicros);

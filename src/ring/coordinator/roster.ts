@@ -1,22 +1,22 @@
 /** Computes the member list of the next map from what is known about live and dead nodes. */
+import { RecentMap } from "../../base/recent-map.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Membership } from "../membership/membership.ts";
 import { hasDisk, withoutDisk } from "../partition-map/disks.ts";
 import type { Member, PartitionMap } from "../partition-map/partition-map.ts";
 import { hasEarlierPhase } from "../partition-map/standby.ts";
 
-const proofsMax = 1024;
-const departedMax = 1024;
+const incarnationsKept = 1024;
 
 export class Roster {
   readonly #membership: Pick<Membership, "living" | "isGone" | "hasEnded">;
   /** Incarnations whose processes are known to be dead. */
-  readonly #proofs = new Set<string>();
+  readonly #proofs = new RecentMap<true>(incarnationsKept);
   /**
    * Incarnations that maps have shown to be dead or departed. They never return, even if a stale record shows
    * them alive.
    */
-  readonly #departed = new Set<string>();
+  readonly #departed = new RecentMap<true>(incarnationsKept);
 
   constructor(membership: Pick<Membership, "living" | "isGone" | "hasEnded">) {
     this.#membership = membership;
@@ -25,7 +25,7 @@ export class Roster {
   /** Records that the process is proven dead. Returns false if that was already known. */
   prove({ incarnation }: PeerIdentity): boolean {
     if (this.#proofs.has(incarnation)) return false;
-    addBounded(this.#proofs, incarnation, proofsMax);
+    this.#proofs.set(incarnation, true);
     return true;
   }
 
@@ -40,7 +40,7 @@ export class Roster {
     // A member that is missing from a restored map may have joined after that map and still be alive.
     const isSameHistory = restoredFrom(map) === restoredFrom(previous);
     for (const { incarnation } of [...(isSameHistory ? previous.members : []), ...map.members]) {
-      if (!living.has(incarnation)) addBounded(this.#departed, incarnation, departedMax);
+      if (!living.has(incarnation)) this.#departed.set(incarnation, true);
     }
   }
 
@@ -84,10 +84,4 @@ export class Roster {
 
 function restoredFrom(map: PartitionMap): number {
   return map.history?.restoredFrom ?? 0;
-}
-
-/** Evicts the oldest value if the set is full. */
-function addBounded(set: Set<string>, value: string, max: number): void {
-  if (set.size >= max && !set.has(value)) for (const oldest of set) if (set.delete(oldest)) break;
-  set.add(value);
 }

@@ -1,4 +1,5 @@
 /** How long a new owner must wait until the previous owner has certainly stopped serving. */
+import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -7,8 +8,8 @@ import type { Assignment } from "../partition-map/partition-map.ts";
 import type { CrashDetector } from "./crash-detector.ts";
 import type { PeerHeartbeats } from "./peer-heartbeats.ts";
 
-/** The maximum number of remembered maps. Few maps require a wait. */
-const rememberedMax = 64;
+/** Few maps require a wait. */
+const mapsKept = 64;
 
 export interface TakeoverDelayOptions {
   readonly runtime: Runtime;
@@ -37,7 +38,7 @@ export class TakeoverDelay {
   readonly #options: TakeoverDelayOptions;
   readonly #startedAtMs: number;
   /** When this node started waiting, by the epoch of the map that requires the wait. */
-  readonly #sinceMs = new Map<number, number>();
+  readonly #sinceMs = new RecentMap<number, number>(mapsKept);
 
   constructor(options: TakeoverDelayOptions) {
     this.#options = options;
@@ -51,7 +52,6 @@ export class TakeoverDelay {
     const nowMs = runtime.monotonicMs();
     if (assignment.came !== "promotion") {
       const sinceMs = this.#sinceMs.get(assignment.since) ?? nowMs;
-      if (this.#sinceMs.size > rememberedMax) this.#sinceMs.clear();
       this.#sinceMs.set(assignment.since, sinceMs);
       return Math.max(0, sinceMs + this.#leaseExpiryMs - nowMs);
     }
