@@ -1,7 +1,17 @@
-/** One attempt to update a key: a read, the callbacks of a batch of calls, and one conditional write. */
+/**
+ * One attempt to update a key, for a batch of calls from the head of a queue. Its steps are:
+ *
+ * 1. Read the entry, either optimistically or by waiting for the key's turn. A backed cache then loads a missing entry.
+ * 2. Run the calls' callbacks in order, each on the value that the previous one has returned.
+ * 3. Commit: write the last value on condition that the entry's version is unchanged. If no callback has returned a
+ *    value, only end the turn, if there is one.
+ * 4. If the commit has succeeded, settle the calls. Otherwise `Updates` retries them, because even a callback's error
+ *    may stem from an outdated value.
+ */
 import { isDeepStrictEqual } from "node:util";
 import { backoff } from "../../base/backoff.ts";
 import { RingcacheError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
 import { sleep, type Timer } from "../../base/runtime.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
@@ -24,11 +34,17 @@ import { preservedOptionsOf } from "../options/entry-options.ts";
 import type { Scope } from "../requests/scope.ts";
 import type { UpdateCall } from "./update-call.ts";
 
-/** A turn ends by itself after this long. It grows with the attempts, so that a busy process succeeds eventually. */
+/**
+ * The owner ends a turn after this long. The time grows with a call's attempts, so that a busy process succeeds
+ * eventually.
+ */
 const turnMs = backoff({ firstMs: 100, maxMs: exclusiveLifeMs });
-/** After this many lost turns, a slow call's turn is exclusive. Earlier ones would cost a saturated key its throughput. */
+/**
+ * After this many lost turns, a slow call's turn is exclusive. Exclusive turns any sooner would cost a saturated key
+ * its throughput.
+ */
 const lostTurnsMax = 12;
-/** A request for a turn is repeated after this long, so that a long queue doesn't use up its deadline. */
+/** A request for a turn is repeated after this long, so that a long queue doesn't use up the request's deadline. */
 const waitMsMax = 250;
 /** A batch takes no further calls beyond these limits. */
 const batchCallsMax = 1_024;
@@ -46,24 +62,30 @@ export interface Backing {
 type CallOutcome<V> = { readonly value: V | undefined } | { readonly error: unknown };
 
 export class Attempt<V> {
-  /** The calls that it has taken from the queue. Those that it doesn't end need another attempt. */
+  /**
+   * The batch, which leaves the queue when the read has ended. It is empty if an overdue attempt has failed meanwhile
+   * and dissolved the queue. A call that this attempt doesn't end needs another attempt.
+   */
   calls: UpdateCall<V>[] = [];
-  /** Other callers were waiting for the key, or have changed it. */
+  /** Whether the write was refused, or other callers were waiting for the key's turn. */
   isContended = false;
-  /** Identifies its turn. 0 if it has had none. */
+  /** Identifies the turn in which `#found` was read, even after that turn has ended. 0 if the read was optimistic. */
   ticket = 0;
   readonly #scope: Scope<V>;
   readonly #backing: Backing | undefined;
   readonly #queue: UpdateCall<V>[];
   /** Supplies the key and the options, which all calls of the queue share. */
   readonly #first: UpdateCall<V>;
+  /** What each callback has returned or thrown. Callers get their outcomes only after the commit. */
   readonly #outcomes = new Map<UpdateCall<V>, CallOutcome<V>>();
+  /** The entry as it was read. The write is conditional on its version. */
   #found: Found | undefined;
-  /** The serialized value for the next callback. */
-  #plain: Buffer | undefined;
+  /** The serialized, uncompressed value for the next callback. Undefined if the key has no usable value. */
+  #currentBytes: Buffer | undefined;
   /** The value that the latest callback was given. */
   #argument: V | undefined;
-  #written: Encoded | undefined;
+  /** The last value that a callback has returned. */
+  #toWrite: Encoded | undefined;
 
   constructor(scope: Scope<V>, backing: Backing | undefined, queue: UpdateCall<V>[]) {
     this.#scope = scope;
@@ -73,14 +95,17 @@ export class Attempt<V> {
   }
 
   /**
-   * Rejects if a request fails, without ending its calls. `onOverdue` is called when a callback's promise has lost the turn,
-   * so that the queue can continue.
+   * Rejects if a request fails, and then leaves it to the caller to fail {@link calls}. Calls `onOverdue` when a
+   * callback's promise outlasts its `holdMs`. The queue may then continue, while this attempt still waits for the
+   * promise and tries to commit.
    */
   async run(takesTurn: boolean, onOverdue: () => void): Promise<void> {
     const { codec } = this.#scope;
-    const { name, key, limit, isAsync } = this.#first;
-    // A call that arrives after an optimistic read may follow a `set` that the read has missed.
-    const count = isAsync ? 1 : Math.min(takesTurn ? batchCallsMax : this.#queue.length, batchCallsMax);
+    const { name, key, limit, callbackKind } = this.#first;
+    // An optimistic batch is closed before its read is sent, because a later call may follow a `set` that the read has
+    // missed.
+    const count =
+      callbackKind !== "sync" ? 1 : Math.min(takesTurn ? batchCallsMax : this.#queue.length, batchCallsMax);
     try {
       const read = takesTurn ? this.#takeTurn() : this.#scope.execute(ofKey(Code.find, key), ownFound, limit);
       this.#found = await read;
@@ -88,20 +113,22 @@ export class Attempt<V> {
       this.calls = this.#queue.splice(0, count);
     }
     if (this.#isUnloaded) {
+      // A load may take seconds, so the attempt gives up its turn and continues optimistically.
       this.releaseTurn();
       this.ticket = 0;
       await this.#backing!.load(name, limit);
-      // Another attempt would come after the calls that have arrived meanwhile.
+      // Read again in this attempt, because a retry would queue behind the calls that have arrived during the load.
       this.#found = await this.#scope.execute(ofKey(Code.find, key), ownFound, limit);
       if (this.#isUnloaded) return;
     }
     const found = this.#found;
     if (found !== undefined && !found.isStale && !isNegative(found) && codec.version.accepts(found)) {
       const plain = isPacked(found) ? await codec.unpack(found) : found.value;
-      this.#plain = this.#backing === undefined || found.isExempt ? plain : this.#backing.asSaved(plain);
+      this.#currentBytes =
+        this.#backing === undefined || found.isExempt ? plain : this.#backing.asSaved(plain);
     }
-    const pending = this.#apply();
-    if (pending !== undefined) await this.#await(pending, onOverdue);
+    const pending = this.#runCallbacks();
+    if (pending !== undefined) await this.#awaitCallback(pending, onOverdue);
     if (!(await this.#commit())) return;
     for (const [call, outcome] of this.#outcomes) {
       if ("error" in outcome) call.fail(outcome.error);
@@ -109,20 +136,25 @@ export class Attempt<V> {
     }
   }
 
+  /** Whether a backed cache lacks a fresh entry. A missing row counts as loaded, because it has a negative entry. */
   get #isUnloaded(): boolean {
     return this.#backing !== undefined && this.#found?.isStale !== false;
   }
 
-  /** Does nothing if the turn has already ended. */
+  /** Passes the turn on without a write. The owner ignores the request if the turn has already ended. */
   releaseTurn(): void {
     if (this.ticket !== 0) this.#endTurn().catch(ignored);
   }
 
+  /**
+   * Waits for the key's turn, and returns the entry as of the grant. A repeated request keeps its place through its
+   * ticket.
+   */
   async #takeTurn(): Promise<Found | undefined> {
     const { key, limit } = this.#first;
     const lifeMs = this.#turnLifeMs();
     const waitMs = Math.min(waitMsMax, this.#scope.host.handle.requestDeadlineMs / 4);
-    // The wait doesn't count against the caller's timeout.
+    // The wait for the turn doesn't count against the caller's timeout.
     const timeoutMs = limit && Math.min(timeoutMsOf(limit.timeout!) + 2 * waitMs, 600_000);
     const call = timeoutMs === undefined ? undefined : { timeout: timeoutMs / 1_000 };
     for (let ticket = 0; ;) {
@@ -131,6 +163,7 @@ export class Attempt<V> {
       ticket = token.id;
       if (status === Status.full) await sleep(this.#scope.host.runtime, waitMs);
       if (status !== Status.granted) continue;
+      invariant(ticket !== 0, "a turn was granted without a ticket");
       this.ticket = ticket;
       return found;
     }
@@ -142,19 +175,20 @@ export class Attempt<V> {
     return turnMs(this.#queue.reduce((max, { attempts }) => Math.max(max, attempts), 1));
   }
 
-  /** Runs the callbacks. Returns the promise of a call that is alone in its batch. */
-  #apply(): PromiseLike<V | undefined> | undefined {
+  /** Returns the callback's promise, if there is one and its call is alone in the batch. */
+  #runCallbacks(): PromiseLike<V | undefined> | undefined {
     const { calls } = this;
     const { codec, host } = this.#scope;
     const untilMs = calls.length > 1 ? host.runtime.monotonicMs() + batchMsMax : 0;
     for (const [i, call] of calls.entries()) {
       if (call.isEnded) continue;
       if (i > 0 && host.runtime.monotonicMs() > untilMs) {
+        // The remaining calls return to the head of the queue, so that the batch doesn't outlast its turn.
         while (calls.length > i) this.#queue.unshift(calls.pop()!);
         break;
       }
       try {
-        const before = this.#plain && codec.decodeRetained(this.#plain, call.name);
+        const before = this.#currentBytes && codec.decodeRetained(this.#currentBytes, call.name);
         this.#argument = before;
         const result = call.context.runInAsyncScope(call.next, undefined, before);
         if (!isPromise(result)) this.#accept(call, result);
@@ -167,12 +201,14 @@ export class Attempt<V> {
     return undefined;
   }
 
+  /** Records a callback's result. Undefined leaves the value as it is. Throws if the result can't be stored. */
   #accept(call: UpdateCall<V>, value: V | undefined): void {
     if (call.isEnded) return;
     if (value !== undefined) {
-      this.#written = this.#scope.codec.encode(value);
-      this.#plain = this.#written.bytes;
-      call.isWriting = true;
+      const encoded = this.#scope.codec.encode(value);
+      call.beginWrite();
+      this.#toWrite = encoded;
+      this.#currentBytes = encoded.bytes;
     } else if (this.#isArgumentModified(call.name)) {
       const message =
         "the callback of update modified its argument, but returned nothing: return the new value";
@@ -184,19 +220,18 @@ export class Attempt<V> {
   #isArgumentModified(name: string): boolean {
     if (typeof this.#argument !== "object") return false;
     const { codec } = this.#scope;
-    if (isDeepStrictEqual(this.#argument, codec.decodeRetained(this.#plain!, name))) return false;
+    if (isDeepStrictEqual(this.#argument, codec.decodeRetained(this.#currentBytes!, name))) return false;
     // Two invalid dates are never equal, but their bytes are.
-    return !codec.encode(this.#argument).bytes.equals(this.#plain!);
+    return !codec.encode(this.#argument).bytes.equals(this.#currentBytes!);
   }
 
-  async #await(pending: PromiseLike<V | undefined>, onOverdue: () => void): Promise<void> {
+  async #awaitCallback(pending: PromiseLike<V | undefined>, onOverdue: () => void): Promise<void> {
     const call = this.calls[0]!;
     const { runtime } = this.#scope.host;
     const fromMs = runtime.monotonicMs();
-    call.isAsync = true;
-    call.isOverdue = false;
+    call.callbackKind = "async";
     const timer: Timer = runtime.after(call.holdMs, () => {
-      call.isOverdue = true;
+      call.callbackKind = "overdue";
       this.releaseTurn();
       onOverdue();
     });
@@ -212,44 +247,52 @@ export class Attempt<V> {
 
   /** Returns whether the callbacks have seen the current value, and their result is stored. */
   async #commit(): Promise<boolean> {
-    const written = this.#written;
-    // A turn's read isn't ordered with the caller's earlier writes, so it must be confirmed.
-    if (written === undefined) return this.ticket === 0 || (await this.#endTurn());
+    const value = this.#toWrite;
+    // A read in a turn isn't ordered with the caller's earlier writes, so `endTurn` must confirm the version that it
+    // found.
+    if (value === undefined) return this.ticket === 0 || (await this.#endTurn());
     const { name, key, limit } = this.#first;
-    const put = this.#put();
-    const { stored, isContended } = await (this.#backing?.store(name, written, put, limit) ??
-      this.#scope.store(key, written, put, storedOf, limit));
+    const put = this.#conditionalPut();
+    const { stored, isContended } = await (this.#backing?.store(name, value, put, limit) ??
+      this.#scope.store(key, value, put, storedOf, limit));
     this.isContended = isContended === true || !stored;
     return stored;
   }
 
-  #put(): Put {
+  #conditionalPut(): Put {
     const { put, options } = this.#first;
     const found = this.#found;
     // Only a backed cache has a version for a missing value.
     const isMissing = found === undefined || (isNegative(found) && this.#backing === undefined);
-    const isKept =
+    const keepsOptions =
       !isMissing && !found.isStale && this.#backing === undefined && this.#scope.codec.version.accepts(found);
-    return Object.assign(isKept ? preservedOptionsOf(found, put, options) : { ...put }, {
+    return Object.assign(keepsOptions ? preservedOptionsOf(found, put, options) : { ...put }, {
       if: isMissing ? ("absent" as const) : found.version,
       turn: hasTurns(this.#scope) ? this.#turnOfWrite() : undefined,
     });
   }
 
-  /** Refusing a slow callback's finished work would waste as much time as the turn saves, so its write overtakes. */
+  /**
+   * The ticket with which the write is sent. A slow call that holds no turn overtakes the holder, because refusing its
+   * finished work would waste as much time as the turn saves.
+   */
   #turnOfWrite(): number | undefined {
-    const { isSlow, isOverdue } = this.calls[0]!;
-    if (!isSlow || (this.ticket !== 0 && !isOverdue)) return this.ticket;
+    const { isSlow, callbackKind } = this.calls[0]!;
+    if (!isSlow || (this.ticket !== 0 && callbackKind !== "overdue")) return this.ticket;
     return this.#scope.host.hasLevel10 ? overtaking : undefined;
   }
 
+  /** Resolves with whether the entry still has the version that was read. */
   #endTurn(): Promise<boolean> {
     const { key, limit } = this.#first;
     return this.#scope.execute(endTurnOf(key, this.ticket, this.#found?.version), isOne, limit);
   }
 }
 
-/** Before the join, calls don't queue for turns, so that each waits for the join with its own deadline. */
+/**
+ * False until the node has joined. Calls then neither queue nor take turns, so that each waits for the join with its
+ * own deadline.
+ */
 export function hasTurns({ host }: Scope<unknown>): boolean {
   return host.handle.joining === undefined;
 }

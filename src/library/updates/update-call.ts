@@ -1,6 +1,7 @@
-/** One call of `update`, over all its attempts. */
+/** The state of one call of `update`, over all its attempts. `updates.ts` describes the protocol. */
 import { AsyncResource } from "node:async_hooks";
 import { types } from "node:util";
+import { invariant } from "../../base/invariant.ts";
 import type { Put } from "../../engine/operations/types/entries.ts";
 import { onAbort } from "../options/abort-listeners.ts";
 import { abortedError, type CallOptions } from "../options/calls.ts";
@@ -8,9 +9,33 @@ import type { SetOptions } from "../options/entry-options.ts";
 
 export type Next<V> = (value: V | undefined) => V | undefined | PromiseLike<V | undefined>;
 
-/** A callback whose promise takes longer is slow: such calls would spend more time in a queue than in conflicts. */
+/**
+ * - `pending`: none of the call's attempts has taken effect, and the current one has no value to write yet. An abort
+ *   has the outcome `none`. Leads to `writing` when the callback returns a value, or to `ended`.
+ * - `writing`: the callback's value is part of a write that may be applied. An abort has the outcome `unknown`. Leads
+ *   back to `pending` if the owner refuses the write, or to `ended`.
+ * - `ended`: the caller's promise has settled, and the callback never runs again. An abort ends a call at any time, so
+ *   a queue or an attempt may still hold an ended call. This state is final.
+ */
+type CallState = "pending" | "writing" | "ended";
+
+/**
+ * What is known about a call's callback.
+ *
+ * - `sync`: the callback has never returned a promise, so the call may share an attempt with others. Leads to `async`
+ *   with its first promise.
+ * - `async`: the callback is an async function or has returned a promise, so the call is alone in each further attempt.
+ *   Leads to `overdue` when a promise outlasts `holdMs`.
+ * - `overdue`: like `async`, but the next attempt takes no turn, which the callback would probably outlast too. Leads
+ *   back to `async` with the next promise.
+ */
+type CallbackKind = "sync" | "async" | "overdue";
+
+/**
+ * A call is slow if its callback's promise takes longer. Slow calls would spend more time in a queue than in conflicts.
+ */
 const fastMsMax = 5;
-/** No promise keeps a turn for longer. */
+/** The longest time for which a callback's promise may keep a turn. */
 const holdMsMax = 1_000;
 
 export class UpdateCall<V> {
@@ -19,27 +44,26 @@ export class UpdateCall<V> {
   readonly next: Next<V>;
   readonly put: Put;
   readonly options: SetOptions | undefined;
-  /** The limit of its requests. They may be shared, so they don't get the signal. */
+  /** The timeout of the call's requests. Other calls may share those requests, so they don't get the caller's signal. */
   readonly limit: CallOptions | undefined;
   /** The caller's async context, in which the callback runs. */
   readonly context: AsyncResource = new AsyncResource("ringcache.update");
   readonly result: Promise<V | undefined>;
+  /** The number of attempts that have ended without settling the call. */
   attempts = 0;
-  /** The number of its attempts that failed although they had a turn. */
+  /** How many of those attempts had a turn. */
   lostTurns = 0;
-  /** The callback returns a promise, so it can't share a write. */
-  isAsync: boolean;
-  /** How long the callback's last promise took. */
+  callbackKind: CallbackKind;
+  /** How long the callback's last promise took. Always 0 for a `sync` callback. */
   runMs = 0;
-  /** The last promise outlasted {@link holdMs}, so the next attempt takes no turn. */
-  isOverdue = false;
-  /** One of its runs took much more or less time than the key's run before it. */
+  /**
+   * Set for good once a slow run of the callback has taken much more or less time than the previous slow run on the
+   * key.
+   */
   isUneven = false;
-  /** The callback's result is being written. */
-  isWriting = false;
-  isEnded = false;
-  /** See {@link discard}. */
+  /** Settles with the promise that {@link discard} was given. */
   discarded: Promise<unknown> | undefined;
+  #state: CallState = "pending";
   #resolve!: (value: V | undefined) => void;
   #reject!: (error: unknown) => void;
   readonly #unsubscribe: (() => void) | undefined;
@@ -51,40 +75,71 @@ export class UpdateCall<V> {
     this.put = put;
     this.options = options;
     this.limit = options?.timeout === undefined ? undefined : { timeout: options.timeout };
-    this.isAsync = types.isAsyncFunction(next);
+    this.callbackKind = types.isAsyncFunction(next) ? "async" : "sync";
     this.result = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
     });
     const signal = options?.signal;
     this.#unsubscribe =
-      signal && onAbort(signal, () => this.fail(abortedError(signal, this.isWriting ? "unknown" : "none")));
+      signal &&
+      onAbort(signal, () => this.fail(abortedError(signal, this.#state === "writing" ? "unknown" : "none")));
+  }
+
+  get isEnded(): boolean {
+    return this.#state === "ended";
   }
 
   get isSlow(): boolean {
     return this.runMs > fastMsMax;
   }
 
-  /** How long the callback's next promise may keep a turn. It follows the last run, so a hang delays others only briefly. */
+  /**
+   * How long the callback's next promise may keep a turn. The limit follows the last run, so a hang delays other
+   * callers only briefly.
+   */
   get holdMs(): number {
     return Math.min(50 + 2 * Math.ceil(this.runMs), holdMsMax);
   }
 
-  /** Equal for the calls that may share a write. Slow calls have their own queue, so that they don't hold up fast ones. */
+  /**
+   * Equal for calls with the same key and options. Sync, fast async and slow calls have a queue each, so that none
+   * holds up a faster kind.
+   */
   get queueId(): string {
     const { options: given } = this;
     const options = given && [given.ttl, given.jitter, given.idle, given.stale, given.tags, given.timeout];
-    const kind = Number(this.isAsync) + Number(this.isSlow);
+    const kind = Number(this.callbackKind !== "sync") + Number(this.isSlow);
     return `${kind}${options === undefined ? "[]" : JSON.stringify(options)}${this.name}`;
   }
 
-  /** The callback has returned a promise in the middle of a batch. It runs again, alone, once that has settled. */
+  /**
+   * Ignores a promise that the callback has returned in a batch, which can't wait. The call is retried alone once the
+   * promise has settled.
+   */
   discard(pending: PromiseLike<unknown>): void {
-    this.isAsync = true;
     this.discarded = Promise.allSettled([pending]);
+    invariant(this.callbackKind === "sync", "an asynchronous update shares an attempt");
+    this.callbackKind = "async";
+  }
+
+  beginWrite(): void {
+    invariant(this.#state !== "writing", "an update is part of two writes");
+    if (this.#state === "pending") this.#state = "writing";
+  }
+
+  /** Counts an attempt that has stored nothing for this call. */
+  loseAttempt(hadTurn: boolean): void {
+    if (this.#state === "writing") this.#state = "pending";
+    this.attempts++;
+    if (hadTurn) this.lostTurns++;
   }
 
   succeed(value: V | undefined): void {
+    invariant(
+      value === undefined || this.#state !== "pending",
+      "an update returns a value that it hasn't written",
+    );
     this.#end();
     this.#resolve(value);
   }
@@ -96,6 +151,6 @@ export class UpdateCall<V> {
 
   #end(): void {
     if (!this.isEnded) this.#unsubscribe?.();
-    this.isEnded = true;
+    this.#state = "ended";
   }
 }

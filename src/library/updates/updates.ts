@@ -1,7 +1,17 @@
 /**
- * The `update` calls of a cache or namespace. Those of one key wait in a queue, from which each attempt takes a batch. The
- * first attempt is optimistic. Once the key is contended, attempts take turns with the other processes. Slow callbacks
- * mostly stay optimistic: the first to finish wins, so the key gets more writes than if they ran one after another.
+ * Schedules the `update` calls of a cache or namespace. An `Attempt` reads the entry, runs callbacks, and writes on
+ * condition that the version is unchanged. That condition alone makes updates correct. The choice between these ways to
+ * run an attempt only affects throughput and fairness:
+ *
+ * - *Queued and optimistic.* The calls of a key wait in a queue, from which one attempt at a time takes a batch. This
+ *   is the default.
+ * - *Queued, in a turn.* After a conflict, the queue's attempts wait for the key's turn at its owner
+ *   (`engine/keyspace/turns.ts`). Otherwise the process that won would read again first, and starve the others.
+ * - *Racing.* One call runs optimistically beside the queues. Slow callbacks mostly race: the first to finish wins, so
+ *   the key gets more writes than if they ran one after another.
+ *
+ * A call that loses an attempt is scheduled again, up to `updateAttemptsMax` times. A failed request fails its calls
+ * without a retry.
  */
 import { backoff } from "../../base/backoff.ts";
 import { RingcacheError } from "../../base/errors.ts";
@@ -19,9 +29,12 @@ export const updateAttemptsMax = 50;
 export const conflictPauseMsMax = backoff({ firstMs: 1, maxMs: 250 });
 /** A key counts as contended for at most this long after a conflict. */
 const contendedMs = 1_000;
-/** The optimistic attempts of a slow call before it may take a turn. The longer the turn would delay others, the more. */
+/**
+ * How many attempts a slow call races before it queues for a turn. A longer run races more, because its turn would
+ * delay others more.
+ */
 const racesMin = (runMs: number): number => Math.min(runMs / 15, 3);
-/** After this many attempts, every call queues, so that it doesn't run out of them. */
+/** After this many attempts an uneven call queues too, so that it doesn't reach `updateAttemptsMax`. */
 const racesMax = 30;
 /** Two runs are uneven if one takes this many times as long as the other. */
 const unevenRatio = 1.3;
@@ -36,11 +49,11 @@ export function tooManyConflicts(): RingcacheError {
 export class Updates<V> {
   readonly #scope: Scope<V>;
   readonly #backing: Backing | undefined;
-  /** By {@link UpdateCall.queueId}. A queue exists while it is being served. */
+  /** By {@link UpdateCall.queueId}. A queue is listed exactly while `#serve` runs for it. */
   readonly #queues = new Map<string, UpdateCall<V>[]>();
   /**
-   * The keys whose first attempts take a turn too, because they would probably conflict. Each has the duration of its last
-   * slow run, or 0.
+   * The keys with a recent conflict, for which even a first attempt takes a turn. The value is the duration of the
+   * key's last slow callback in milliseconds, or 0.
    */
   readonly #contended = new Map<string, number>();
 
@@ -67,30 +80,31 @@ export class Updates<V> {
   }
 
   #enqueue(call: UpdateCall<V>): void {
-    // Without turns, a process with full batches would starve the others.
+    // Without turns all calls race, because a process with full batches would starve the others.
     if (!hasTurns(this.#scope) || this.#races(call)) {
       void this.#attempt([call], false);
       return;
     }
     const id = call.queueId;
-    if (this.#queues.get(id)?.push(call) !== undefined) return;
-    const queue = [call];
-    this.#queues.set(id, queue);
-    void this.#serve(id, queue);
+    const queue = this.#queues.get(id);
+    if (queue === undefined) void this.#serve(id, [call]);
+    else queue.push(call);
   }
 
   /** Whether the call's next attempt is optimistic, and runs beside the queue. */
   #races(call: UpdateCall<V>): boolean {
-    // A promise gets a turn only once its duration is known.
-    if (call.isOverdue || (call.isAsync && call.attempts === 0)) return true;
+    // An async callback gets a turn only once its duration is known.
+    if (call.callbackKind === "overdue" || (call.callbackKind === "async" && call.attempts === 0))
+      return true;
     if (!call.isSlow) return false;
-    // Runs of equal length gain nothing from a race, so they queue. Of the others, one at a time takes a turn, which keeps
-    // fast updates from starving it.
+    // Runs of equal length gain nothing from a race, so their calls queue. An uneven call queues only if no other slow
+    // call does: that turn keeps fast updates from starving the slow ones.
     const wouldWait = call.isUneven && this.#queues.has(call.queueId);
     return call.attempts < (wouldWait ? racesMax : racesMin(call.runMs));
   }
 
   async #serve(id: string, queue: UpdateCall<V>[]): Promise<void> {
+    this.#queues.set(id, queue);
     while (queue.length > 0) {
       const { name, attempts, context } = queue[0]!;
       await context.runInAsyncScope(() => this.#attempt(queue, attempts > 0 || this.#contended.has(name)));
@@ -98,7 +112,10 @@ export class Updates<V> {
     this.#queues.delete(id);
   }
 
-  /** Resolves as soon as the queue's next attempt may begin. */
+  /**
+   * Resolves as soon as the queue's next attempt may begin: when this attempt has ended, or its callback is overdue.
+   * Never rejects.
+   */
   #attempt(queue: UpdateCall<V>[], takesTurn: boolean): Promise<void> {
     const attempt = new Attempt(this.#scope, this.#backing, queue);
     return new Promise((resolve) => {
@@ -110,7 +127,8 @@ export class Updates<V> {
       const failed = (error: unknown): void => {
         attempt.releaseTurn();
         for (const call of attempt.calls) call.fail(error);
-        // In an outage, each further attempt of the queue would add another timeout to the wait of its last call.
+        // The waiting calls race, because in an outage each attempt in line would add another timeout to the last
+        // call's wait.
         for (const call of queue.splice(0)) void this.#attempt([call], false);
         resolve();
       };
@@ -129,15 +147,15 @@ export class Updates<V> {
 
   async #retry(call: UpdateCall<V>, { ticket, isContended }: Attempt<V>): Promise<void> {
     const { runtime } = this.#scope.host;
-    call.isWriting = false;
-    if (ticket !== 0) call.lostTurns++;
-    if (++call.attempts === updateAttemptsMax) return call.fail(tooManyConflicts());
+    const hadTurn = ticket !== 0;
+    call.loseAttempt(hadTurn);
+    if (call.attempts === updateAttemptsMax) return call.fail(tooManyConflicts());
     if (call.discarded !== undefined) await call.discarded;
     // The runs of slow callbacks already spread their retries.
-    const share = call.isSlow ? 0.5 : 1;
-    // Only a fast call that has lost without a turn needs no pause, because its next attempt takes one.
-    if (isContended && (ticket !== 0 || call.isSlow || !hasTurns(this.#scope)))
-      await sleep(runtime, runtime.random() * conflictPauseMsMax(call.attempts) * share);
+    const pauseShare = call.isSlow ? 0.5 : 1;
+    // Only a fast call that has lost without a turn needs no pause, because its next attempt waits for a turn.
+    if (isContended && (hadTurn || call.isSlow || !hasTurns(this.#scope)))
+      await sleep(runtime, runtime.random() * conflictPauseMsMax(call.attempts) * pauseShare);
     if (!call.isEnded) call.context.runInAsyncScope(() => this.#enqueue(call));
   }
 }
