@@ -1,7 +1,21 @@
-/** A cache that reads through to the application's `load`, and writes behind to its `save`. */
+/**
+ * A cache that reads through to the application's `load`, and writes behind to its `save`. This file checks arguments
+ * and orders the calls of a key. `Loader` loads misses, `Writer` stores unsaved entries, and its `Saver` saves them.
+ *
+ * How a key is written depends on `rules.table`:
+ *
+ * - *No table.* `set` and `delete` replace the whole value in one request.
+ * - *A table with one column as the value.* Likewise, but a call first waits until the table's definition has been
+ *   read, and a write that doesn't fit is repeated once with a fresh definition.
+ * - *A table of rows* (`hasRows`). In addition, a write keeps the columns that its value omits. So `set` is a
+ *   read-modify-write, and later reads and updates of the key wait for it. A saved row that was cached with other
+ *   columns than the table's is loaded again.
+ */
 import { RingcacheError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
 import { keptAlive } from "../../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../../config/options.ts";
+import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { jsonSerializer } from "../encoding/serializers.ts";
 import { type CallOptions, checkCall } from "../options/calls.ts";
@@ -56,7 +70,10 @@ export class BackedCache<V = unknown> {
         if (storeError !== undefined) throw storeError;
       },
       asSaved: (bytes) => scope.rules.table?.asSaved(bytes) ?? bytes,
-      store: (key, encoded, put, call) => this.#writer!.store(key, encoded, put, call),
+      store: (key, encoded, put, call) => {
+        invariant(this.#writer !== undefined, "an update has reached a read-only backed cache");
+        return this.#writer.store(key, encoded, put, call);
+      },
     });
   }
 
@@ -69,7 +86,7 @@ export class BackedCache<V = unknown> {
   async get(key: BackedKey, call?: CallOptions): Promise<V | undefined> {
     checkCall(call, "get");
     const scope = this.#scope;
-    const preparing = this.#prepare(false, call);
+    const preparing = this.#prepare("read", call);
     if (preparing !== undefined) await preparing;
     const name = scope.nameOf(key);
     const cached = await this.#read(name, call);
@@ -81,7 +98,7 @@ export class BackedCache<V = unknown> {
   async getMany(keys: Iterable<BackedKey>, call?: CallOptions): Promise<BackedResults<V>> {
     requireIterable(keys, "getMany", '["7"]');
     checkCall(call, "getMany");
-    const preparing = this.#prepare(false, call);
+    const preparing = this.#prepare("read", call);
     if (preparing !== undefined) await preparing;
     const results = new BackedResults<V>();
     const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
@@ -103,15 +120,9 @@ export class BackedCache<V = unknown> {
     const { table } = rules;
     await this.#writeBeforeClose(key, call, (name, writer) => {
       const encoded = codec.encode(table === undefined ? value : table.merge(name, value));
-      if (table?.hasRows !== true) return writer.replace(name, encoded, call);
-      // A row keeps the columns that the value omits, which this process may not even know.
-      const row = codec.decodeRetained(encoded.bytes, name);
-      return writer.inSequence(name, false, async (own) => {
-        const mayBeNew = own.successor === undefined && table.hasColumnsOf(row);
-        if (mayBeNew && (await writer.store(name, encoded, { if: "absent" }, call, own)).stored) return true;
-        const next: Next<V> = () => (own.successor === undefined ? row : undefined);
-        return (await this.#update(name, next, call)) !== undefined;
-      });
+      return table?.hasRows === true
+        ? this.#setRow(name, encoded, writer, call)
+        : writer.replace(name, encoded, call);
     });
   }
 
@@ -153,6 +164,7 @@ export class BackedCache<V = unknown> {
     const { codec, rules } = this.#scope;
     if (rules.table?.hasRows === true)
       throw new RingcacheError("FIELD_INVALID", "increment needs the option column of postgresTable");
+    // The owner can add only to a value that is stored as decimal digits. Any other takes an update.
     const storesDigits = codec.serializer === jsonSerializer || rules.table !== undefined;
     const add = (value: unknown = 0): V => {
       const total = (value as number) + by;
@@ -177,7 +189,7 @@ export class BackedCache<V = unknown> {
   async forget(key: BackedKey, options: ForgetOptions = {}): Promise<boolean> {
     const discards = discardsWith(options, "forget");
     const scope = this.#scope;
-    const preparing = this.#prepare(false, options);
+    const preparing = this.#prepare("read", options);
     if (preparing !== undefined) await preparing;
     return await forget(scope, scope.nameOf(key), discards, options);
   }
@@ -204,17 +216,21 @@ export class BackedCache<V = unknown> {
     const { saver } = this.#writer ?? refuseSave();
     const timeoutMs = scope.timeoutMsOf(limit);
     await keptAlive(scope.host.runtime, scope.joined(limit));
-    if (!isAll) await this.#prepare(true, limit);
+    if (!isAll) await this.#prepare("write", limit);
     const saving = isAll ? saver.flush(timeoutMs) : saver.flushKey(scope.nameOf(key!), timeoutMs);
     await scope.within(saving, limit?.signal && { signal: limit.signal }, "unknown");
   }
 
-  #prepare(isWrite: boolean, call: CallOptions | undefined): Promise<unknown> | undefined {
-    const preparing = this.#scope.rules.table?.prepare(isWrite);
+  /**
+   * Waits for the table's definition. Undefined if there is nothing to wait for, so that the caller can continue
+   * synchronously.
+   */
+  #prepare(access: "read" | "write", call: CallOptions | undefined): Promise<unknown> | undefined {
+    const preparing = this.#scope.rules.table?.prepare(access === "write");
     return preparing && this.#scope.within(preparing, call);
   }
 
-  /** `close` waits for such a write, even for one of a table that is waiting for the database. */
+  /** Like `#write`, but `close` waits for the write, even while the write is still waiting for the table's definition. */
   async #writeBeforeClose(
     key: BackedKey,
     call: CallOptions | undefined,
@@ -229,7 +245,7 @@ export class BackedCache<V = unknown> {
     }
   }
 
-  /** Starts `write` synchronously if it can, so that calls take effect in their order. */
+  /** Starts `write` synchronously if possible, so that calls take effect in the order in which they were made. */
   #write<T>(
     key: BackedKey,
     call: CallOptions | undefined,
@@ -240,35 +256,64 @@ export class BackedCache<V = unknown> {
     const { table } = scope.rules;
     if (table === undefined) return write(scope.nameOf(key), writer);
     const attempt = (): Promise<T> => write(scope.nameOf(key), writer);
-    // The value may have a column that has just been added. Later writes wait for the same refresh.
-    const retry = (error: unknown): Promise<T> => {
+    // A value that doesn't fit may have a column that has just been added. Later writes wait for the same refresh, and
+    // so keep their order.
+    const refreshAndRetry = (error: unknown): Promise<T> => {
       if (Object(error).code !== "FIELD_INVALID") throw error;
       return scope.within(table.refresh(), call).then(attempt);
     };
-    const first = (): Promise<T> => {
+    const start = (): Promise<T> => {
       try {
-        return attempt().catch(retry);
+        return attempt().catch(refreshAndRetry);
       } catch (error) {
-        return retry(error);
+        return refreshAndRetry(error);
       }
     };
-    return this.#prepare(true, call)?.then(first) ?? first();
+    return this.#prepare("write", call)?.then(start) ?? start();
   }
 
+  /**
+   * Merges a row into the cached one, which keeps the columns that the row omits and that this process may not even
+   * know. Once a later `delete` of the key has begun (`successor`), the row is no longer written, because it would undo
+   * that `delete`.
+   */
+  #setRow(name: string, encoded: Encoded, writer: Writer<V>, call: CallOptions | undefined): Promise<void> {
+    const { codec, rules } = this.#scope;
+    const row = codec.decodeRetained(encoded.bytes, name);
+    return writer.inSequence(name, false, async (sequence) => {
+      // A complete row needs no load. If the cache has no entry either, there is nothing to merge with.
+      const mayInsert = sequence.successor === undefined && rules.table!.hasColumnsOf(row);
+      if (mayInsert && (await writer.store(name, encoded, { if: "absent" }, call, sequence)).stored)
+        return true;
+      const next: Next<V> = () => (sequence.successor === undefined ? row : undefined);
+      return (await this.#update(name, next, call)) !== undefined;
+    });
+  }
+
+  /**
+   * A cached row with other columns than the table's is forgotten and loaded again. An unsaved row can't be, so the
+   * retry takes any columns.
+   */
   #update(name: string, next: Next<V>, call: CallOptions | undefined): Promise<V | undefined> {
     const { host, rules } = this.#scope;
     const { table } = rules;
     if (table?.hasRows !== true) return keptAlive(host.runtime, this.#updates.update(name, next, call));
-    const update = (isChecked: boolean): Promise<V | undefined> =>
-      keptAlive(host.runtime, this.#updates.update(name, merging(table, name, next, isChecked), call));
-    return update(true).catch(async (error) => {
+    const update = (columns: "current" | "any"): Promise<V | undefined> =>
+      keptAlive(
+        host.runtime,
+        this.#updates.update(name, merging(table, name, next, columns === "current"), call),
+      );
+    return update("current").catch(async (error) => {
       if (error !== otherColumns) throw error;
       await forget(this.#scope, name, false, call);
-      return await update(false);
+      return await update("any");
     });
   }
 
-  /** A `set` of a row takes several requests, which later calls must not overtake. */
+  /**
+   * Settles with the key's unfinished `set` and `delete` calls, if any. A `set` of a row takes several requests, which
+   * later calls must not overtake.
+   */
   #earlierSet(name: string): Promise<unknown> | undefined {
     return this.#scope.rules.table?.hasRows === true ? this.#writer?.pending(name) : undefined;
   }
@@ -284,6 +329,7 @@ export class BackedCache<V = unknown> {
     return scope.counts.read(isOutdated && (await forget(scope, name, false, call)) ? undefined : cached);
   }
 
+  /** Reads all keys, loads the misses together, and adds each key's value or error to `results`. */
   async #getChunk(
     keys: readonly BackedKey[],
     call: CallOptions | undefined,
@@ -299,10 +345,15 @@ export class BackedCache<V = unknown> {
     const misses = reads.flatMap((one) =>
       one.status === "fulfilled" && one.value.value === undefined ? [one.value.name] : [],
     );
-    const names = [...new Set(misses)];
-    const loads = await Promise.allSettled(this.#loader.load(names).map((load) => scope.within(load, call)));
+    // Keys that are spelled differently, such as 7 and "7", may have the same name.
+    const missedNames = [...new Set(misses)];
+    const loads = await Promise.allSettled(
+      this.#loader.load(missedNames).map((load) => scope.within(load, call)),
+    );
     for (const [i, cached] of reads.entries()) {
-      const outcome = (cached.status === "fulfilled" && loads[names.indexOf(cached.value.name)]) || cached;
+      const loaded =
+        cached.status === "fulfilled" ? loads[missedNames.indexOf(cached.value.name)] : undefined;
+      const outcome = loaded ?? cached;
       if (outcome.status === "rejected") results.errors.set(String(keys[i]), outcome.reason as Error);
       else if (outcome.value.value !== undefined && outcome.value.value !== negative)
         results.set(String(keys[i]), outcome.value.value as V);

@@ -55,7 +55,7 @@ export const backed = {
   keepFailingBatch: [
     {
       file: "library/backed/save-pass.ts",
-      code: "batch.length === 1 || (this.savedAtMs === 0 && !(await this.#probe(batch, streak)))",
+      code: 'batch.length === 1 || (this.#state === "probing" && !(await this.#probe(batch, streak)))',
       becomes: "true",
     },
   ],
