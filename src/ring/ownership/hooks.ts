@@ -1,10 +1,24 @@
 /**
- * Runs the application's ownership hooks one call at a time. A partition's hooks run in the order of its ownership changes,
- * and partitions that wait for the same hook with the same reason share one call.
+ * Runs the application's ownership hooks one call at a time. `own` and `release` queue a *task* for one partition. A
+ * partition's tasks run in the order in which they were queued, and tasks for the same hook with the same reason share
+ * one *call*.
+ *
+ * A call moves the `OwnershipEpoch.hooks` of each of its partitions:
+ *
+ * | Hook        | Before           | During    | After success | After failure |
+ * |-------------|------------------|-----------|---------------|---------------|
+ * | `onOwn`     | none or released | loading   | owned         | none          |
+ * | `onRelease` | owned            | releasing | released      | owned         |
+ *
+ * A task is dropped if, when its call would begin, it is no longer wanted or its partition is not in a "before" state.
+ * With `whenHookFails: "continue"`, a hook that throws counts as a success. With `"retry"`, the caller of `own` or
+ * `release` queues the task again, and this class makes the repeated calls smaller, to isolate the partition whose data
+ * makes the hook throw.
  */
 
 import { counted } from "../../base/counted.ts";
 import { RingcacheError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
 import { inNeutralContext } from "../../base/neutral-context.ts";
 import { microtask, type Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -27,6 +41,12 @@ const slowHookMs = 10_000;
 /** With `"retry"`, a hook's signal aborts after this time, and the hooks of other partitions continue. */
 const timeoutMs = 30_000;
 
+/** The table above. */
+const transitions = {
+  onOwn: { during: "loading", success: "owned", failure: "none" },
+  onRelease: { during: "releasing", success: "released", failure: "owned" },
+} as const;
+
 export interface HooksOptions {
   readonly runtime: Runtime;
   readonly log: Log;
@@ -38,7 +58,7 @@ interface Task {
   readonly name: HookName;
   readonly reason: OwnReason | ReleaseReason;
   readonly ownershipEpoch: OwnershipEpoch;
-  /** Checked just before the call, because the partition's state may have changed in the queue. */
+  /** Checked just before the call, because the partition's state may have changed while the task was queued. */
   isNeeded(): boolean;
   done(): void;
 }
@@ -48,7 +68,7 @@ interface Failure {
   readonly error: unknown;
   /** How many partitions the failed call had. */
   readonly partitions: number;
-  /** 1, plus the consecutive failures in a call of its own. So there is no backoff while the calls are being split. */
+  /** Drives the backoff. It is 1 after a shared call, and grows with each failure in a call for this partition alone. */
   readonly times: number;
 }
 
@@ -57,7 +77,12 @@ interface Call {
   readonly tasks: readonly Task[];
   readonly startedAtMs: number;
   readonly abort: AbortController;
-  isOverdue: boolean;
+  /**
+   * - `running`: no other call begins. Leads to `overdue` after `timeoutMs`, but only with `"retry"`.
+   * - `overdue`: the signal has aborted, and calls for other partitions may begin. The hook may still change the state
+   *   of its own partitions, so their tasks wait until it returns. Its result still counts.
+   */
+  state: "running" | "overdue";
 }
 
 export class Hooks {
@@ -70,14 +95,17 @@ export class Hooks {
   lateSaves: LateSaves | undefined;
   readonly #options: HooksOptions;
   #queue: Task[] = [];
-  /** At most one of these isn't overdue. */
+  /** The calls whose hooks haven't returned. At most one is `running`, and no two have a partition in common. */
   readonly #calls = new Set<Call>();
   readonly #failures = { onOwn: 0, onRelease: 0 };
   readonly #finishedMs = { onOwn: 0, onRelease: 0 };
   /** The partitions whose latest hook has failed and will be repeated. */
   readonly #failing = new Map<OwnershipEpoch, Failure>();
-  /** Limits a call for partitions that have failed. Halving it isolates one whose data makes the hook throw. */
-  #retriedMax = Number.POSITIVE_INFINITY;
+  /**
+   * The most partitions in a call that repeats failed tasks. A failed call halves the limit, and a successful call
+   * doubles it.
+   */
+  #retryPartitionsMax = Number.POSITIVE_INFINITY;
   readonly #idleListeners: (() => void)[] = [];
 
   constructor(options: HooksOptions) {
@@ -99,7 +127,10 @@ export class Hooks {
     return this.#tasks.some((task) => partitionOf(task) === partition);
   }
 
-  /** The partitions that were served and have an `onRelease` running or queued, or are loaded and among `held`. */
+  /**
+   * The partitions whose state `onRelease` has yet to save. They have served, and their `onRelease` is running or
+   * queued, or they are loaded and among `held`.
+   */
   unsaved(held: readonly OwnershipEpoch[] = []): number[] {
     if (this.onRelease.length === 0) return [];
     const releasing = this.#tasks
@@ -195,16 +226,18 @@ export class Hooks {
     ownershipEpoch: OwnershipEpoch,
     isNeeded: () => boolean,
   ): Promise<void> {
-    const failed = this.#failing.get(ownershipEpoch)?.partitions ?? Number.POSITIVE_INFINITY;
-    this.#retriedMax = Math.min(this.#retriedMax, Math.ceil(failed / 4));
+    // Successes may have raised the limit since the failure, so a retry lowers it to a quarter of the call that failed.
+    const failedCallSize = this.#failing.get(ownershipEpoch)?.partitions ?? Number.POSITIVE_INFINITY;
+    this.#retryPartitionsMax = Math.min(this.#retryPartitionsMax, Math.ceil(failedCallSize / 4));
     return new Promise((done) => {
       this.#queue.push({ name, reason, ownershipEpoch, isNeeded, done });
-      microtask(() => this.#next());
+      // Deferred, so that tasks which are queued together share a call.
+      microtask(() => this.#startNextCall());
     });
   }
 
-  #next(): void {
-    if ([...this.#calls].some(({ isOverdue }) => !isOverdue)) return;
+  #startNextCall(): void {
+    if ([...this.#calls].some(({ state }) => state === "running")) return;
     const tasks = this.#takeTasks();
     if (tasks.length > 0) void this.#call(tasks);
     else if (this.isIdle) for (const resolve of this.#idleListeners.splice(0)) resolve();
@@ -212,7 +245,7 @@ export class Hooks {
 
   /** Takes the tasks of the next call from the queue, and drops those that are no longer needed. */
   #takeTasks(): Task[] {
-    // An overdue hook may still change its partitions' state, so no other hook may run for them.
+    // The partitions whose further tasks must wait: those of overdue calls, and those with an earlier task in the queue.
     const busy = new Set([...this.#calls].flatMap(({ tasks }) => tasks.map(partitionOf)));
     const taken: Task[] = [];
     this.#queue = this.#queue.filter((task) => {
@@ -229,23 +262,24 @@ export class Hooks {
     return taken;
   }
 
+  /** Repeated tasks never share a call with first ones, which their failure would hold back. */
   #mayJoin(taken: readonly Task[], task: Task): boolean {
     const [first] = taken;
     if (first === undefined) return true;
     if (first.name !== task.name || first.reason !== task.reason) return false;
     const hasFailed = this.#failing.has(task.ownershipEpoch);
     if (this.#failing.has(first.ownershipEpoch) !== hasFailed) return false;
-    return !hasFailed || taken.length < this.#retriedMax;
+    return !hasFailed || taken.length < this.#retryPartitionsMax;
   }
 
   async #call(tasks: readonly Task[]): Promise<void> {
     const { log, runtime } = this.#options;
     const { name, reason } = tasks[0]!;
     const abort = new AbortController();
-    const call: Call = { name, tasks, abort, startedAtMs: runtime.monotonicMs(), isOverdue: false };
+    const call: Call = { name, tasks, abort, startedAtMs: runtime.monotonicMs(), state: "running" };
     if (reason === "lost") abort.abort(lostError());
     for (const { ownershipEpoch } of tasks) {
-      ownershipEpoch.hooks = name === "onOwn" ? "loading" : "releasing";
+      ownershipEpoch.hooks = transitions[name].during;
       if (name === "onOwn") ownershipEpoch.lifetime = ownershipEpoch.lifetime.renewed();
     }
     this.#calls.add(call);
@@ -257,29 +291,31 @@ export class Hooks {
     );
     const timeout = this.retries ? runtime.after(timeoutMs, () => this.#timedOut(call)) : undefined;
     let failure: { error: unknown } | undefined;
+    // Resolves with false if repeating the call could help. It can't if the hook has only obeyed its aborted signal.
     const attempt = async (): Promise<boolean> => {
       failure = await this.#invoke(call);
-      // A hook that obeys its aborted signal would fail again.
       return (
         failure === undefined || [failure.error, Object(failure.error).cause].includes(abort.signal.reason)
       );
     };
+    // No caller retries the `onRelease` of an ownership epoch that is over, so `LateSaves` repeats it within this call.
     const isLate = reason === "lost" && tasks[0]!.ownershipEpoch.state === "over";
     await (isLate && this.lateSaves !== undefined ? this.lateSaves.run(attempt) : attempt());
     slow.cancel();
     timeout?.cancel();
     this.#calls.delete(call);
     this.#finishedMs[name] += this.#runningMsOf(call);
-    this.#retriedMax = failure === undefined ? 2 * this.#retriedMax : Math.ceil(tasks.length / 2);
+    this.#retryPartitionsMax =
+      failure === undefined ? 2 * this.#retryPartitionsMax : Math.ceil(tasks.length / 2);
     for (const task of tasks) this.#finish(task, failure, tasks.length);
     // The partitions' next steps come first, because they may queue further hooks.
-    microtask(() => this.#next());
+    microtask(() => this.#startNextCall());
   }
 
   #timedOut(call: Call): void {
-    call.isOverdue = true;
+    call.state = "overdue";
     call.abort.abort(new RingcacheError("DEADLINE_EXCEEDED", `${call.name} timed out after ${timeoutMs} ms`));
-    this.#next();
+    this.#startNextCall();
   }
 
   /** Calls the hooks one after the other. Returns the error that holds the ownership change back, if any. */
@@ -289,6 +325,15 @@ export class Hooks {
     const context = { reason, signal: abort.signal, ...partitionAccessOf(name, tasks) };
     for (const hook of this[name] as Hook<Task["reason"]>[]) {
       try {
+        // Asserted here, so that a violation fails only this call's partitions.
+        invariant(
+          tasks.every(({ ownershipEpoch }) => ownershipEpoch.hooks === transitions[name].during),
+          "a partition has changed its state during a hook",
+        );
+        invariant(
+          [...this.#calls].filter(({ state }) => state === "running").length <= 1,
+          "two hooks run at once",
+        );
         await inNeutralContext(() => hook(tasks.map(partitionOf), context));
       } catch (error) {
         const isRepeated =
@@ -317,8 +362,7 @@ export class Hooks {
     const times = partitions > 1 ? 1 : (this.#failing.get(ownershipEpoch)?.times ?? 0) + 1;
     if (failure === undefined || ownershipEpoch.state === "over") this.#failing.delete(ownershipEpoch);
     else this.#failing.set(ownershipEpoch, { name, error: failure.error, partitions, times });
-    if (name === "onOwn") ownershipEpoch.hooks = failure === undefined ? "owned" : "none";
-    else ownershipEpoch.hooks = failure === undefined ? "released" : "owned";
+    ownershipEpoch.hooks = transitions[name][failure === undefined ? "success" : "failure"];
     if (ownershipEpoch.hooks !== "owned") ownershipEpoch.lifetime.end();
     done();
   }
@@ -328,7 +372,10 @@ function partitionOf({ ownershipEpoch }: Task): number {
   return ownershipEpoch.partition;
 }
 
-/** The results don't change after the hook has ended. */
+/**
+ * Captures each partition's token and signal, so that a hook which keeps its context never gets those of a later
+ * `onOwn`.
+ */
 function partitionAccessOf(
   name: HookName,
   tasks: readonly Task[],
