@@ -1,4 +1,19 @@
-/** The cache and the query cache of `ringcache/postgres/register`, which are created when the process first uses one, or `pg`. */
+/**
+ * Creates the cache and the query cache of `ringcache/postgres/register`, when the process first uses one of them or a
+ * client of `pg`.
+ *
+ * Every process of a machine may preload that entry point, and a short command must not join the cluster and move
+ * partitions. So the node starts only when the process has shown that it will last:
+ *
+ * | The process                                                                       | The node starts                      |
+ * |-----------------------------------------------------------------------------------|--------------------------------------|
+ * | has an HTTP server, and uses the database or the exports `cache` and `queries`    | in its lasting role                  |
+ * | uses the database, and the node's role is no longer provisional                   | in its lasting role                  |
+ * | still uses the database after `memberAfterMs`                                     | in its lasting role                  |
+ * | still uses the database after `clientAfterMs`                                     | as a client, if there is a member    |
+ *
+ * A call that needs the node starts it too, in its provisional role: see `ProvisionalRole`.
+ */
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { parsePostgresUrl } from "../coordination/postgres/url.ts";
@@ -24,13 +39,23 @@ import { warn } from "./warn.ts";
 
 /** A process that still sends statements after this long joins as a client, if there is a member, to cache its reads. */
 const clientAfterMs = 1_000;
-/** After this long, it is no short command. */
+/** A process that still sends statements after this long is no short command. */
 const memberAfterMs = 10_000;
+
+/**
+ * How the process has used its database. The states follow each other in this order.
+ *
+ * - `unused`: no client that has logged in has sent a statement through a hooked copy of `pg`.
+ * - `used`: the first such statement was sent at `#firstUseAtMs`.
+ * - `lookedUp`: a statement after `clientAfterMs` has made the node look for a member, which it does only once. A node
+ *   that takes its lasting role first never gets here.
+ */
+type DatabaseUse = "unused" | "used" | "lookedUp";
 
 export interface Setup extends Gate {
   readonly cache: SharedCache;
   readonly queries: QueryCache;
-  /** Whether the process has used the objects or a client of the database, or has been told why it can't. */
+  /** Whether the process has used `cache`, `queries` or a client of the database, or has been told why it can't. */
   readonly isInUse: boolean;
   /** The application is about to use the cache or the query cache. */
   use(): void;
@@ -57,7 +82,10 @@ export function openSetup(copies: Pick<PgCopies, "add">, seen: SeenClients): Set
   }
 }
 
-/** The settings are invalid. The objects behave as in an outage, so that an application that imports them still starts. */
+/**
+ * For invalid settings. `cache` and `queries` behave as in an outage, so that an application that imports them still
+ * starts.
+ */
 function unconfiguredSetup(attacher: Attacher, error: RingcacheError): Setup {
   const { cache, node } = openProvisional({ coordination: new Embedded(), log: silentLog }, () => ({
     hasMembers: async () => false,
@@ -77,7 +105,6 @@ function engineUserOf(cache: unknown, target: DatabaseTarget, except: readonly s
   });
 }
 
-/** Starts the node once the process has shown that it is worth joining the cluster. */
 class ConfiguredSetup implements Setup {
   readonly cache: SharedCache;
   readonly queries: QueryCache;
@@ -86,16 +113,18 @@ class ConfiguredSetup implements Setup {
   readonly #engineUser: EngineUser;
   /** By copy of `pg`. */
   readonly #copies = new Map<unknown, HeldClients>();
-  #firstUseAtMs: number | undefined;
-  #hasLookedUp = false;
+  #databaseUse: DatabaseUse = "unused";
+  #firstUseAtMs = 0;
+  /** Set for good by `serve`. */
   #isServer = false;
-  #areObjectsUsed = false;
+  /** Set for good by `use`. */
+  #areExportsUsed = false;
 
   /** Throws for invalid settings, and then leaves nothing open. */
   constructor(attacher: Attacher, seen: SeenClients) {
     const { url, isUrlShared, isStoreShared, except, options } = settingsOf(process.env);
     const target = parsePostgresUrl(url, process.env);
-    const isNeeded = (): boolean => this.#areObjectsUsed || this.#node.hasStarted;
+    const isNeeded = (): boolean => this.#areExportsUsed || this.#node.hasStarted;
     this.#access = new DatabaseAccess({ target, usesClientCredentials: isUrlShared, seen, isNeeded });
     const credentials = isStoreShared ? this.#access : undefined;
     const { cache, node } = openProvisional(
@@ -114,30 +143,31 @@ class ConfiguredSetup implements Setup {
   }
 
   get isInUse(): boolean {
-    return this.#areObjectsUsed || this.#copies.size > 0;
+    return this.#areExportsUsed || this.#copies.size > 0;
   }
 
   use(): void {
-    if (this.#isServer && !this.#areObjectsUsed) this.#node.start();
-    this.#areObjectsUsed = true;
+    if (this.#isServer && !this.#areExportsUsed) this.#node.start();
+    this.#areExportsUsed = true;
   }
 
   serve(): void {
     this.#isServer = true;
-    if (this.#areObjectsUsed || this.#firstUseAtMs !== undefined) this.#node.start();
+    if (this.#areExportsUsed || this.#databaseUse !== "unused") this.#node.start();
   }
 
   announce(client: PgClient, pg: unknown, config: unknown): void {
     const { text = config, query_timeout: ownTimeoutMs } = Object(config);
     this.#access.recordStatement(client, text);
     const copy = this.#copyOf(client, pg);
-    if (copy?.state === "hooked") this.#recordUse(client);
+    if (copy?.state === "hooked") this.#startIfLasting(client);
     copy?.announce(client, ownTimeoutMs);
   }
 
   holds(client: PgClient, pg: unknown): boolean {
     const copy = this.#copyOf(client, pg);
-    if (copy?.state === "hooked" && this.#firstUseAtMs === undefined) this.#recordUse(client);
+    // A statement that was held while its copy was being hooked isn't announced again.
+    if (copy?.state === "hooked" && this.#databaseUse === "unused") this.#startIfLasting(client);
     return copy?.holds(client) ?? false;
   }
 
@@ -145,22 +175,29 @@ class ConfiguredSetup implements Setup {
     this.#access.recordEnd(client);
   }
 
-  /** Undefined for a client of another database, and once the cache is closing. */
+  /**
+   * Begins to hook the copy of `pg` at its first use. Undefined for a client of another database, and once the cache is
+   * closing.
+   */
   #copyOf(client: PgClient, pg: unknown): HeldClients | undefined {
     if (this.#node.isClosing || !this.#access.recordUse(client)) return undefined;
     if (!this.#copies.has(pg)) this.#copies.set(pg, new HeldClients(pg, this.#engineUser));
     return this.#copies.get(pg);
   }
 
-  #recordUse(client: PgClient): void {
+  /** Records a use of the database, and starts the node if the table above says so. */
+  #startIfLasting(client: PgClient): void {
     if (!hasLoggedIn(client)) return;
     const node = this.#node;
     const nowMs = systemRuntime.monotonicMs();
-    this.#firstUseAtMs ??= nowMs;
+    if (this.#databaseUse === "unused") {
+      this.#databaseUse = "used";
+      this.#firstUseAtMs = nowMs;
+    }
     const ageMs = nowMs - this.#firstUseAtMs;
     if (this.#isServer || !node.isProvisional || ageMs >= memberAfterMs) node.start();
-    else if (ageMs >= clientAfterMs && !this.#hasLookedUp) {
-      this.#hasLookedUp = true;
+    else if (ageMs >= clientAfterMs && this.#databaseUse === "used") {
+      this.#databaseUse = "lookedUp";
       void node.startUnlessAlone();
     }
   }
