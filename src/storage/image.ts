@@ -1,7 +1,16 @@
 /**
- * An *image* carries entries from one store to another. It holds records in segment format, in index order,
- * so the receiver can adopt it as a segment.
+ * An *image* carries entries from one store to another, in a replica sync, a checkpoint or a backup. It is a sequence
+ * of records in segment format (`record.ts`), without a header. Unlike a segment, it has no dead records, and a large
+ * entry's key and value are inline.
+ *
+ * An image comes from a peer or a disk, so the receiver validates all of it before it stores anything. It then takes
+ * one of two ways:
+ *
+ * - *Adoption* copies the image into one new segment, and only indexes the records. The image must nearly fill a block,
+ *   have no large entry, and have only records that belong in the same eviction queue.
+ * - Any other image is stored record by record, as ordinary writes are.
  */
+import { invariant } from "../base/invariant.ts";
 import type { StoredEntry } from "./access.ts";
 import type { Entries } from "./entries.ts";
 import { decodeExtension, Flag, isCounter, isLoadedAt } from "./extension.ts";
@@ -37,25 +46,26 @@ export function imageOf(
   sizeBytes: number,
   space: (sizeBytes: number) => Buffer,
 ): { image: Buffer; next: number } {
-  const { refs, total, next } = chosen(index, segments, cursor, sizeBytes);
-  const image = space(total);
+  const { refs, imageBytes, next } = selectRecords(index, segments, cursor, sizeBytes);
+  const image = space(imageBytes);
   let at = 0;
   for (const ref of refs) at = copyRecord(segments, ref, image, at);
+  invariant(at === image.length, "an image's records don't fill its buffer");
   return { image, next };
 }
 
 /**
- * Selects the records, starting at the cursor, for an image of that size. This is separate from copying them,
- * so that the CPU can overlap their cache misses.
+ * Selects records in index order from the cursor on, until the next one would exceed `sizeBytes`. Selecting is separate
+ * from copying, so that the CPU can overlap the records' cache misses.
  */
-function chosen(
+function selectRecords(
   index: KeyIndex,
   segments: Segments,
   cursor: number,
   sizeBytes: number,
-): { refs: number[]; total: number; next: number } {
+): { refs: number[]; imageBytes: number; next: number } {
   const refs: number[] = [];
-  let total = 0;
+  let imageBytes = 0;
   for (let from = cursor; from < cursorEnd;) {
     const found = { hash: [] as number[], ref: [] as number[] };
     const next = index.range(from, entriesAtOnce, found);
@@ -63,17 +73,17 @@ function chosen(
       const recordBytes = imageBytesAt(segments.bytesOf(found.ref[i]!), segments.placeOf(found.ref[i]!));
       // Entries with the same hash stay together, because a cursor can't point between them.
       const isFirstOfHash = i === 0 || found.hash[i] !== found.hash[i - 1];
-      if (total > 0 && total + recordBytes > sizeBytes && isFirstOfHash)
-        return { refs, total, next: found.hash[i]! };
+      if (imageBytes > 0 && imageBytes + recordBytes > sizeBytes && isFirstOfHash)
+        return { refs, imageBytes, next: found.hash[i]! };
       refs.push(found.ref[i]!);
-      total += recordBytes;
+      imageBytes += recordBytes;
     }
     from = next;
   }
-  return { refs, total, next: cursorEnd };
+  return { refs, imageBytes, next: cursorEnd };
 }
 
-/** The record's size in an image. */
+/** The record's size in an image, where even a large entry is inline. */
 function imageBytesAt(bytes: Buffer, at: number): number {
   return recordBytesOf(bytes[at]! & ~Mark.own, keyLengthAt(bytes, at), valueLengthAt(bytes, at));
 }
@@ -98,6 +108,9 @@ function copyRecord(segments: Segments, ref: number, image: Buffer, to: number):
     image.set(own.bytes.subarray(0, own.usedBytes), contentTo);
     contentTo += own.usedBytes;
   }
+  const contentBytes = keyLengthAt(bytes, at) + valueLengthAt(bytes, at);
+  invariant(contentTo === to + headerBytes + contentBytes, "a large entry's segments don't match its length");
+  // The buffer may be uninitialized, and its padding must not leak this process's memory.
   image.fill(0, contentTo, end);
   return end;
 }
@@ -121,30 +134,46 @@ export function imageWith(entries: readonly (StoredEntry & { readonly key: Buffe
  * call, unless all records are complete and live.
  */
 export function readImage(image: Buffer, visit: SetRecord): void {
-  check(noSegments, image);
+  validate(image);
   visitRecords(image, visit);
 }
-
-/** A placeholder, because an image that is only read needn't fit in a segment. */
-const noSegments = { sizeBytesMax: 0, isLarge: () => true };
 
 type SetRecord = (key: Buffer, value: Buffer, expiresAtMs: number, version: number, flags: number) => void;
 
 /** See `PartitionStore.apply`. `set` stores one entry. */
 export function applyImage(entries: Entries, image: Buffer, set: SetRecord): void {
-  const isWhole = check(entries.segments, image);
-  const queue = isWhole ? commonQueueOf(entries, image) : undefined;
+  const contentBytesMax = validate(image);
+  const queue = fitsSegment(entries.segments, image, contentBytesMax)
+    ? commonQueueOf(entries, image)
+    : undefined;
   if (queue === undefined) visitRecords(image, set);
   else adopt(entries, image, queue);
 }
 
-/** The main queue that suits all records. Counters, exempt entries and their fragments belong in none. */
+/**
+ * Whether the image nearly fills a block that this store may use as a segment, and none of its entries needs segments
+ * of its own.
+ */
+function fitsSegment(segments: Segments, image: Buffer, contentBytesMax: number): boolean {
+  const block = blockBytes.find((one) => one >= image.length) ?? Number.POSITIVE_INFINITY;
+  return (
+    block <= segments.sizeBytesMax &&
+    image.length >= block * filledShareMin &&
+    !segments.isLarge(contentBytesMax)
+  );
+}
+
+/**
+ * The main queue in which all records belong, or undefined. Counters, exempt entries and their fragments belong in no
+ * main queue.
+ */
 function commonQueueOf({ exemptions }: Entries, image: Buffer): LogQueue | undefined {
   const key = new Span();
   let common: LogQueue | undefined;
   for (let at = 0; at < image.length; at += recordBytesAt(image, at)) {
     const flags = flagsAt(image, at);
     if (isCounter(flags)) return undefined;
+    // A fragment's key doesn't show whether its entry matches an exempt pattern.
     if (exemptions.keys !== undefined && (flags & Flag.fragment) !== 0) return undefined;
     const from = at + headerBytesOf(image[at]!);
     if (exemptions.covers(key.of(image, from, from + keyLengthAt(image, at)), flags)) return undefined;
@@ -166,17 +195,15 @@ function visitRecords(image: Buffer, visit: SetRecord): void {
 }
 
 /**
- * Returns whether the image can be adopted as a segment. Throws a RangeError unless all records are complete
- * and live.
+ * Throws a RangeError unless all records are complete and live. Returns the size of the largest entry's key and value.
  */
-function check(segments: Pick<Segments, "sizeBytesMax" | "isLarge">, image: Buffer): boolean {
-  const block = blockBytes.find((one) => one >= image.length) ?? Number.POSITIVE_INFINITY;
-  let isWhole = block <= segments.sizeBytesMax && image.length >= block * filledShareMin;
+function validate(image: Buffer): number {
+  let contentBytesMax = 0;
   for (let at = 0; at < image.length;) {
     const marks = image[at]!;
-    const isKnown = (marks & (Mark.dead | Mark.own)) === 0;
+    const isLiveAndInline = (marks & (Mark.dead | Mark.own)) === 0;
     const contentFrom = at + headerBytesOf(marks);
-    if (!isKnown || contentFrom > image.length) throw new RangeError("invalid record in an image");
+    if (!isLiveAndInline || contentFrom > image.length) throw new RangeError("invalid record in an image");
     if (((marks & Mark.roomy) !== 0) !== ((flagsAt(image, at) & Flag.fragment) !== 0)) {
       throw new RangeError("invalid fragment in an image");
     }
@@ -184,14 +211,14 @@ function check(segments: Pick<Segments, "sizeBytesMax" | "isLarge">, image: Buff
       throw new RangeError("invalid expiry time in an image");
     }
     const contentBytes = keyLengthAt(image, at) + valueLengthAt(image, at);
-    // Check this first, because the record's size is computed in 32 bits and could overflow.
+    // Check the length before `recordBytesAt`, because the record's size is computed in 32 bits and could overflow.
     if (contentBytes > image.length - contentFrom) throw new RangeError("truncated record in an image");
     if ((marks & Mark.flags) !== 0) checkExtension(image, at);
-    isWhole &&= !segments.isLarge(contentBytes);
+    contentBytesMax = Math.max(contentBytesMax, contentBytes);
     at += recordBytesAt(image, at);
     if (at > image.length) throw new RangeError("truncated record in an image");
   }
-  return isWhole;
+  return contentBytesMax;
 }
 
 /** Throws a RangeError if the extension is truncated or longer than the value. */
