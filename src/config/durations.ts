@@ -4,8 +4,8 @@ import { type DurationUnit, parseDurationMs, timestampFrom } from "../input/dura
 import { described } from "./options.ts";
 
 /**
- * A number of seconds below 10⁹, which may be fractional, or a string with a unit, such as `"250ms"`, `"5 min"` or `"1h30m"`. In
- * an option whose name ends in `Ms`, a number counts milliseconds.
+ * A number of seconds below 10⁹, which may be fractional, or a string with a unit, such as `"250ms"`, `"5 min"` or
+ * `"1h30m"`. In an option whose name ends in `Ms`, a number counts milliseconds.
  */
 export type Duration = number | `${number}${DurationUnit}` | `${number}${string}${DurationUnit}`;
 

@@ -12,8 +12,8 @@ export class LogThrottle {
   }
 
   /**
-   * Counts an occurrence at `nowMs` on the monotonic clock. Returns 0 if it must not be logged. Otherwise returns the number of
-   * occurrences since the previous line, this one included.
+   * Counts an occurrence at `nowMs` on the monotonic clock. Returns 0 if it must not be logged. Otherwise returns the
+   * number of occurrences since the previous line, this one included.
    */
   admit(nowMs: number): number {
     this.#unlogged++;
