@@ -1,8 +1,11 @@
 /** The users of this process's Redis and HTTP servers, and their authentication. */
+
 import { createHmac, randomBytes } from "node:crypto";
 import { RingcacheError } from "../base/errors.ts";
+import { RecentMap } from "../base/recent-map.ts";
 import type { Runtime } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
+import { LogThrottle } from "../telemetry/log-throttle.ts";
 import { Checks } from "./checks.ts";
 import { Failures } from "./failures.ts";
 import { hashOf, matchesHash } from "./password.ts";
@@ -10,7 +13,7 @@ import { SignOuts } from "./sign-outs.ts";
 import type { User } from "./user.ts";
 
 /** The size of the cache of verified credentials, which saves requests from waiting for scrypt. */
-const rememberedMax = 10_000;
+const credentialsKept = 10_000;
 const linesPerMinute = 10;
 
 export interface Credentials {
@@ -39,7 +42,7 @@ export class Users {
   readonly #failures: Failures;
   #users: ReadonlyMap<string, User>;
   /** Verified credentials, keyed by {@link #nameOf}. */
-  readonly #remembered = new Map<string, User>();
+  readonly #remembered = new RecentMap<User>(credentialsKept);
   readonly #inFlight = new Map<string, Check>();
   /** The HMAC key for cached credentials, so that passwords don't stay in this process's memory. */
   readonly #secret = randomBytes(32);
@@ -47,9 +50,7 @@ export class Users {
   /** A dummy hash that is checked for unknown users. */
   #dummyHash: Promise<string> | undefined;
   readonly #listeners = new Set<() => void>();
-  #minuteMs = Number.NEGATIVE_INFINITY;
-  #lines = 0;
-  #unlogged = 0;
+  readonly #logThrottle = new LogThrottle(60_000, linesPerMinute);
 
   constructor(users: readonly User[], runtime: Runtime, log: Log) {
     this.#users = byName(users);
@@ -76,7 +77,7 @@ export class Users {
       return known?.version === user.version ? known : user;
     });
     this.#users = byName(kept);
-    for (const [name, user] of this.#remembered) if (!this.has(user)) this.#remembered.delete(name);
+    for (const [name, user] of this.#remembered.entries()) if (!this.has(user)) this.#remembered.delete(name);
     const names = new Set([...before.keys(), ...this.#users.keys()]);
     for (const user of names) {
       const [old, now] = [before.get(user), this.#users.get(user)];
@@ -146,7 +147,6 @@ export class Users {
       throw wrongPassword();
     }
     this.#remembered.set(remembered, user);
-    if (this.#remembered.size > rememberedMax) this.#remembered.delete(this.#remembered.keys().next().value!);
     return user;
   }
 
@@ -160,21 +160,13 @@ export class Users {
 
   /** Logs a failed login. An unknown user name is omitted, because it might be a password. */
   #logFailure({ api, address }: LoginOrigin, user: User | undefined): void {
-    const nowMs = this.#runtime.monotonicMs();
-    if (nowMs - this.#minuteMs >= 60_000) {
-      this.#minuteMs = nowMs;
-      this.#lines = 0;
-    }
-    if (++this.#lines > linesPerMinute) {
-      this.#unlogged++;
-      return;
-    }
+    const failures = this.#logThrottle.admit(this.#runtime.monotonicMs());
+    if (failures === 0) return;
     const who = user === undefined ? "an unknown user" : `the user ${user.name}`;
     this.#log.warn(
-      { event: "auth-failed", door: api, address, user: user?.name ?? "", unlogged: this.#unlogged },
+      { event: "auth-failed", door: api, address, user: user?.name ?? "", unlogged: failures - 1 },
       `authentication failed for ${who} from ${address}`,
     );
-    this.#unlogged = 0;
   }
 
   #nameOf({ name, password }: Credentials): string {

@@ -1,9 +1,11 @@
 /** Reports loaded values that can't be stored or read back, whose only other symptom is a factory run per call, and refreshes that fail unseen. */
 
 import { isError, RingcacheError } from "../../base/errors.ts";
+import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { defaultLog, warnUnlessLogged } from "../../telemetry/default-log.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { LogThrottle } from "../../telemetry/log-throttle.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import { redactedMessageOf } from "../../telemetry/redaction.ts";
 import { isUnavailable } from "../requests/circuit-breaker.ts";
@@ -11,7 +13,7 @@ import { isUnavailable } from "../requests/circuit-breaker.ts";
 const logEveryMs = 60_000;
 /** The decoding failures of one key that trigger a warning. One failure is normal after a change of serializer. */
 const undecodableTimes = 3;
-const undecodableKeysMax = 256;
+const undecodableKept = 256;
 
 const remedies: Readonly<Record<string, string>> = {
   FIELD_INVALID: "Return plain data, or give the cache a serializer for it.",
@@ -29,10 +31,8 @@ export class UnstoredReporter {
   readonly #log: Log;
   readonly #warnedCodes = new Set<string>();
   /** By key: how many of its values could not be decoded, and the version of the last. */
-  readonly #undecodable = new Map<string, { readonly times: number; readonly lsn: number }>();
-  /** The number of unstored values since the last log message. */
-  #values = 0;
-  #loggedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #undecodable = new RecentMap<{ readonly times: number; readonly lsn: number }>(undecodableKept);
+  readonly #logThrottle = new LogThrottle(logEveryMs);
 
   constructor(runtime: Runtime, log: Log) {
     this.#runtime = runtime;
@@ -49,24 +49,20 @@ export class UnstoredReporter {
     else this.#logThrottled(counts, why);
   }
 
-  #logThrottled(counts: NamespaceCounts, why: unknown): void {
-    this.#values++;
-    const nowMs = this.#runtime.monotonicMs();
-    if (nowMs - this.#loggedAtMs < logEveryMs) return;
-    const [values, { namespace }, error] = [this.#values, counts, redactedMessageOf(why)];
+  #logThrottled({ namespace }: NamespaceCounts, why: unknown): void {
+    const values = this.#logThrottle.admit(this.#runtime.monotonicMs());
+    if (values === 0) return;
+    const error = redactedMessageOf(why);
     this.#log.warn(
       { event: "values-unstored", namespace, values, error },
       `loaded values were not stored: ${error}`,
     );
-    this.#values = 0;
-    this.#loggedAtMs = nowMs;
   }
 
   /** Records that this version of a key's value was stored, but could not be decoded. */
   addUndecodable(counts: NamespaceCounts, key: string, lsn: number, why: unknown): void {
     const earlier = this.#undecodable.get(key);
     if (earlier?.lsn === lsn) return;
-    if (this.#undecodable.size >= undecodableKeysMax) this.#undecodable.clear();
     const times = (earlier?.times ?? 0) + 1;
     this.#undecodable.set(key, { times, lsn });
     if (times === undecodableTimes) this.#warn("VALUE_UNDECODABLE", counts, why);
