@@ -12,8 +12,13 @@ export type Duration = number | `${number}${DurationUnit}` | `${number}${string}
 /** Converts a duration to whole milliseconds, rounding up. Returns NaN if it is invalid. */
 export function durationMs(given: unknown): number {
   if (typeof given === "number")
-    return given >= 0 && given < timestampFrom ? Math.ceil(given * 1_000) : Number.NaN;
-  return typeof given === "string" ? Math.ceil(parseDurationMs(given)) : Number.NaN;
+    return given >= 0 && given < timestampFrom ? wholeMs(given * 1_000) : Number.NaN;
+  return typeof given === "string" ? wholeMs(parseDurationMs(given)) : Number.NaN;
+}
+
+/** Rounds up, but not the floating-point error of a product such as 4.03 × 1,000. */
+function wholeMs(ms: number): number {
+  return Math.ceil(ms * (1 - 4 * Number.EPSILON));
 }
 
 /** Like {@link durationMs}, but throws `code` unless the result is between `minMs` and `maxMs`, inclusive. */

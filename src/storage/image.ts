@@ -44,10 +44,10 @@ export function imageOf(
   { index, segments }: Entries,
   cursor: number,
   sizeBytes: number,
-  space: (sizeBytes: number) => Buffer,
+  allocate: (sizeBytes: number) => Buffer,
 ): { image: Buffer; next: number } {
   const { refs, imageBytes, next } = selectRecords(index, segments, cursor, sizeBytes);
-  const image = space(imageBytes);
+  const image = allocate(imageBytes);
   let at = 0;
   for (const ref of refs) at = copyRecord(segments, ref, image, at);
   invariant(at === image.length, "an image's records don't fill its buffer");

@@ -2,6 +2,7 @@
  * The removals that have reached this node, but perhaps not yet all others. A load that begins in such a window may read
  * an entry that the removal is about to delete. See "Nested loads" in `docs/contributing/internals/requests.md`.
  */
+import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 
 /** A window with more selectors covers all entries. */
@@ -28,7 +29,7 @@ export class RemovalWindows {
   readonly #runtime: Runtime;
   readonly #open = new Map<number, RemovalWindow>();
   /** The IDs of the latest closed windows, which a delayed message must not reopen. */
-  readonly #closed = new Set<number>();
+  readonly #closed = new RecentMap<true, number>(windowsMax);
   #current: readonly RemovalWindow[] | undefined;
 
   constructor(runtime: Runtime, nestedLoadEnded?: () => void) {
@@ -56,7 +57,7 @@ export class RemovalWindows {
 
   close(id: number): void {
     this.#remove(id);
-    if (this.#closed.add(id).size > windowsMax) this.#closed.delete(this.#closed.values().next().value!);
+    this.#closed.set(id, true);
   }
 
   #add(id: number, lifeMs: number): RemovalWindow {

@@ -379,6 +379,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     owned.locks.isDraining = false;
     this.#windowHandover.activated(owned);
     owned.serving = true;
+    owned.hasServed = true;
     owned.tail = [];
     this.#options.watches?.feeds.activated(owned);
     // The disk may have held more than fits in memory.
@@ -461,7 +462,8 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
         this.#replicas.delete(partition);
     } else if (owned !== undefined && how === "handed" && named) {
       this.#replicas.keep(partition, formerOwnerReplicaOf(owned.data, owned.ownershipEpoch));
-      this.emit("handed", partition, visible!);
+      // The listeners let this node go on reading its copy, which an unloaded partition must not allow.
+      if (owned.hasServed) this.emit("handed", partition, visible!);
     } else {
       this.#replicas.delete(partition);
       discard(owned?.data);

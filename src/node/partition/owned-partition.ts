@@ -105,6 +105,8 @@ export class OwnedPartition implements StreamOwner {
   /** The followers that are replicas. */
   streams: readonly ReplicaStream[] = [];
   serving = false;
+  /** The partition has been activated in this ownership epoch. Until then, `onOwn` may not have loaded its entries. */
+  hasServed = false;
   /** `onOwn` may be storing entries, so the partition evicts although it isn't served. */
   isLoading = false;
   /** Shared by the node's partitions. Undefined if hot keys are not tracked. */
