@@ -22,8 +22,9 @@ export interface QueryCacheOptions<T extends Tables | TableNames | "auto" = Tabl
   /** The URL of the primary, or of a pooler in front of it. Undefined is an error. */
   readonly url: string | undefined;
   /**
-   * The tables that cached queries read: a list of names, or each name with the columns by which they select rows. With `"auto"`, a
-   * table gets its triggers in the background once its SELECTs repeat or `reads` names it.
+   * The tables that cached queries read: a list of names, or an object that maps each table to the columns by which the
+   * queries select rows. With `"auto"`, a table gets its triggers in the background once its SELECTs repeat or `reads`
+   * names it.
    */
   readonly tables: T;
   /** The tables that `"auto"` leaves alone. A name without a schema applies to all schemas. */

@@ -22,8 +22,8 @@ interface Backable<V> {
 }
 
 /**
- * Returns a cache that reads through to `load` and writes behind to `save`. Processes that use the same `name` share the
- * entries, and any of them may save one. Throws OPTION_INVALID and TTL_INVALID.
+ * Returns a cache that reads through to `load` and writes behind to `save`. Processes that use the same `name` share
+ * the entries, and any of those processes may save any entry. Throws OPTION_INVALID and TTL_INVALID.
  *
  * @example
  * const names = backedCache(cache, "names", { load: (ids) => new Map(ids.map((id) => [id, "Alice"])) });

@@ -18,7 +18,7 @@ import { KeyRange } from "./shared/key-range.ts";
 import { type AdapterOptions, LazyCache } from "./shared/lazy-cache.ts";
 
 export interface RingcacheDriverOptions extends AdapterOptions {
-  /** A key prefix that separates this mount from others. Mounts with the same one share their items. */
+  /** A key prefix that separates this mount from others. Mounts with the same `base` share their items. */
   readonly base?: string;
   /** The TTL in seconds of items that are stored without one. Absent or 0: no expiry. */
   readonly ttl?: number;

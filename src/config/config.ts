@@ -1,13 +1,13 @@
 /** Options of a node after validation; `bounds.ts` has their bounds. */
 export interface NodeConfig {
   /**
-   * The node's ID. One that is taken fails with NODE_ID_IN_USE, so an old and a new process can't share it. A data folder
-   * keeps its first ID.
+   * The node's ID. The join fails with NODE_ID_IN_USE if a live node has this ID, so an old and a new process can't
+   * share an ID. A data folder keeps the ID with which it was first used.
    */
   readonly node: string;
   /** A `"member"` stores entries. A `"client"` stores none, so no data moves when it starts or stops. */
   readonly role: Role;
-  /** The cluster name. Give each application and environment its own. If omitted, `RINGCACHE_PLATFORM` is read. */
+  /** The cluster name. Give each application and environment its own name. If omitted, `RINGCACHE_PLATFORM` is read. */
   readonly platform: string;
   /** The number of partitions, fixed when the cluster is created. */
   readonly partitions: number;
@@ -16,8 +16,8 @@ export interface NodeConfig {
   /** Listen port for peer links. 0: any free port. */
   readonly peerPort: number;
   /**
-   * The host at which other nodes reach this one. Empty: derived from the bind address and the coordination
-   * store's address. A wrong one fails with PORT_UNUSABLE or JOIN_REFUSED.
+   * The host at which other nodes reach this one. Empty: derived from the bind address and the coordination store's
+   * address. With a wrong host, the join fails with PORT_UNUSABLE or JOIN_REFUSED.
    */
   readonly advertiseHost: string;
   /**
@@ -66,8 +66,8 @@ export interface NodeConfig {
   /** How long a drain may take before the node leaves without handing over its remaining partitions. */
   readonly drainTimeoutMs: number;
   /**
-   * Restart grace period: how long the cluster waits before it replaces a stopped node that has its entries
-   * on disk, or an unresponsive one with the last copy of a partition.
+   * Restart grace period: how long the cluster waits before it replaces a stopped node that has its entries on disk, or
+   * an unresponsive node that has the last copy of a partition.
    */
   readonly recoveryWaitMs: number;
   /** Default: `restart`. A ring without a cache always waits. */

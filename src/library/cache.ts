@@ -149,8 +149,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Resolves once the node has joined, which takes time with `sharedCache` and `join: "background"`. Rejects with
-   * CLOSED, and with every error that needs an operator, such as COORDINATION_REFUSED or JOIN_REFUSED. An ID, port or
-   * data folder that is in use counts after `startTimeoutMs`. The node keeps trying, so a later call may resolve.
+   * CLOSED, and with every error that needs an operator, such as COORDINATION_REFUSED or JOIN_REFUSED. If the node's
+   * ID, port or data folder is in use, it rejects after `startTimeoutMs`. The node keeps trying, so a later call may
+   * resolve.
    *
    * @example
    * await cache.whenJoined();
@@ -162,9 +163,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Ties the cache to its process. On SIGTERM and SIGINT it hands its entries over before the application's own
-   * listeners run, or before the process exits if there are none; `sharedCache` does that anyway. Resolves when another
-   * process can be stopped safely, and reports that to PM2 and `node:cluster`. Await it before the application listens.
-   * Rejects on a permanent error, such as COORDINATION_REFUSED. For outages, see "Starting during an outage" in `docs/reference/lifecycle.md`.
+   * listeners run, or before the process exits if there are none. `sharedCache` hands over on these signals even
+   * without this call. Resolves when another process can be stopped safely, and then reports ready to PM2 and
+   * `node:cluster`. Await it before the application listens. Rejects on a permanent error, such as
+   * COORDINATION_REFUSED. For outages, see "Starting during an outage" in `docs/reference/lifecycle.md`.
    *
    * @example
    * await cache.bindToProcess({ reportReady: false });
@@ -227,10 +229,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Returns the value. On a miss, runs `factory` and stores its result. Only one caller in the cluster runs the
-   * factory; the others wait or get a stale value. The result isn't stored if the key was written or invalidated
-   * during the load. Throws FACTORY_FAILED and FACTORY_TIMEOUT unless there is a stale value. `signal` and `timeout`
-   * end only this caller's wait. If another process's factory fails or outlasts `timeout`, this process runs its own. If the
-   * cache is unreachable, `factory` runs without it.
+   * factory; the others wait or get a stale value. The result isn't stored if the key was written or invalidated during
+   * the load. Throws FACTORY_FAILED and FACTORY_TIMEOUT unless there is a stale value. `signal` and `timeout` end only
+   * this caller's wait. If another process's factory fails or outlasts `timeout`, this process runs its own factory. If
+   * the cache is unreachable, `factory` runs without the cache.
    *
    * @example
    * await cache.getOrSet("user:1", async () => "Alice", { ttl: "10m" }); // "Alice"
@@ -314,8 +316,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Invalidates all entries with any of the tags, in all namespaces. It sends a message to every member, even if no
-   * entry has a tag, so it costs more than `delete`. Once it resolves, no read returns those entries again. Rejects if a
-   * partition is unreachable; retrying is safe.
+   * entry has one of the tags, so it costs more than `delete`. Once it resolves, no read returns those entries again.
+   * Rejects if a partition is unreachable; retrying is safe.
    *
    * @example
    * await cache.set("a", 1, { tags: ["prices"] });
@@ -327,9 +329,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Removes the cached values of the cache or namespace, with the same guarantees as `invalidateTag`. It keeps sessions,
-   * locks and rate-limit counters, unless you pass `all`. The cache also keeps Redis clients' keys, but a namespace
-   * removes those with its prefix. Throws OPTION_INVALID if the namespace's full name exceeds 254 bytes.
+   * Removes the cached values of the cache or namespace, with the same guarantees as `invalidateTag`. It keeps
+   * sessions, locks and rate-limit counters, unless you pass `all`. On the root cache, it also keeps the keys of Redis
+   * clients. On a namespace, it removes the Redis clients' keys that have the namespace's prefix. Throws OPTION_INVALID
+   * if the namespace's full name exceeds 254 bytes.
    *
    * @example
    * await cache.set("a", 1);
@@ -389,9 +392,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Calls `next` with the current value (undefined on a miss), then stores and returns its result. If `next` returns
-   * undefined, nothing is stored, and the call throws FIELD_INVALID if it has modified its argument. Expiry and tags are kept unless `options` overrides them. Concurrent updates take
-   * turns, and `next` may run more than once. Throws VERSION_CHANGED after 50 attempts, if `next` takes over 1 s or
-   * other writes keep changing the entry.
+   * undefined, nothing is stored, and the call throws FIELD_INVALID if `next` has modified its argument. Expiry and
+   * tags are kept unless `options` overrides them. Concurrent updates take turns, and `next` may run more than once.
+   * Throws VERSION_CHANGED after 50 attempts, if `next` takes over 1 s or other writes keep changing the entry.
    *
    * @example
    * await cache.update("cart", (items = []) => [...items, "book"]); // ["book"]
@@ -418,9 +421,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Counts a call against a fixed window, in one round trip, or with `tolerance` mostly in none. A denied call isn't counted. Each window
-   * length and `name`, or `limit` without a name, has its own counter. Counters have their own share of memory, an eighth of `maxMemory`, within
-   * which nothing evicts them. Throws OPTION_INVALID.
+   * Counts a call against a fixed window, in one round trip. With `tolerance`, most calls need no round trip. A denied
+   * call isn't counted. Calls share a counter if they have the same key, window and `name`, or without a name, the same
+   * key, window and `limit`. Counters have their own share of memory, an eighth of `maxMemory`, within which nothing
+   * evicts them. Throws OPTION_INVALID.
    *
    * @example
    * (await cache.rateLimit("alice", { name: "login", limit: 5, window: "15m" })).remaining; // 4
@@ -440,7 +444,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Ends the key's window of the limit that these options identify, so that its next call starts a new one.
+   * Resets the key's counter for the limit that these options identify, so that the key's next call starts a new
+   * window.
    *
    * @example
    * const login = { name: "login", limit: 5, window: "15m" };
@@ -553,8 +558,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Yields every key once, except those of locks and of this process's session stores, in no particular order. Keys added or removed during iteration may or may not
-   * appear.
+   * Yields every key once, except the keys of locks and of this process's session stores, in no particular order. Keys
+   * added or removed during iteration may or may not appear.
    *
    * @example
    * await cache.set("user:1", "Alice");
@@ -598,8 +603,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Runs `work` while it holds the lock, and returns its result. It renews the lock meanwhile, and releases it however the work
-   * ends. Throws LOCK_HELD if another caller still holds it after `wait`, and LOCK_LOST if it couldn't be kept.
+   * Runs `work` while it holds the lock, and returns its result. It renews the lock meanwhile, and releases it however
+   * the work ends. Throws LOCK_HELD if another caller still holds the lock after `wait`, and LOCK_LOST if the lock
+   * couldn't be renewed.
    *
    * @example
    * await cache.withLock("invoices", async ({ token }) => token.length, { wait: "5s" }); // 25
@@ -638,7 +644,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Hands over this process's partitions, leaves the ring and releases the node's resources. If `sharedCache` was
-   * called several times, the last cache to close does that. Has no effect on a namespace.
+   * called several times, the node stops only when the last of those caches closes. Has no effect on a namespace.
    *
    * @example
    * await cache.close();

@@ -25,7 +25,10 @@ export interface InvalidateOptions extends CallOptions {
 export interface ClearOptions extends CallOptions {
   /** Also removes sessions, locks, rate-limit counters, entries that are exempt from eviction, and Redis clients' keys. */
   readonly all?: boolean;
-  /** Keeps exempt entries even in a namespace with `evict: false`. Elsewhere, that is the default. */
+  /**
+   * Keeps exempt entries even in a namespace with `evict: false`. Other namespaces and the root cache keep exempt
+   * entries by default.
+   */
   readonly only?: "cached";
 }
 

@@ -14,7 +14,7 @@ export interface MemoizeOptions<Args extends unknown[]>
   readonly name: string;
   /** Selects the data from which the key is derived. Default: all arguments. */
   readonly key?: (...args: Args) => unknown;
-  /** Tags for `invalidateTag`, or a function that returns those of a call. */
+  /** Tags for `invalidateTag`, or a function that returns the tags for a call's arguments. */
   readonly tags?: readonly string[] | ((...args: Args) => readonly string[]);
 }
 

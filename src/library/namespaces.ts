@@ -17,8 +17,8 @@ import {
 
 export interface NamespaceOptions<V> extends CodecOptions<V>, NamespacePolicy {
   /**
-   * Defaults that are merged over those of the parent cache. The serializer, compression and version are also inherited unless
-   * set.
+   * Defaults that are merged over the parent cache's defaults. The serializer, compression and version are also
+   * inherited unless set.
    */
   readonly defaults?: DefaultOptions;
 }

@@ -22,11 +22,15 @@ export interface RateLimitOptions extends CallOptions {
   readonly limit: number;
   /** Length of the window, which starts at its first allowed call. */
   readonly window: Duration;
-  /** How many calls this one counts as, a whole number from 0. It is denied unless all of them fit. Default: 1. */
+  /**
+   * How many calls this one counts as, a whole number from 0. The call is denied unless its whole cost fits in the
+   * limit. Default: 1.
+   */
   readonly cost?: number | undefined;
   /**
-   * The share of `limit`, from 0 to 1, by which a window may exceed it, so that processes can answer most calls without
-   * a message. No call within the limit is denied, but a reset takes up to a second. Default: 0, an exact limit.
+   * The share of `limit`, from 0 to 1, by which the calls in a window may exceed the limit, so that processes can
+   * answer most calls without a message. No call within the limit is denied, but a reset takes up to a second. Default:
+   * 0, an exact limit.
    */
   readonly tolerance?: number | undefined;
 }

@@ -21,7 +21,8 @@ export interface SharedCacheOptions<V>
     ValueOptions<V> {
   /**
    * Where the processes find each other: a `postgres://` URL, a `nats://` URL, or a folder such as `"./.ringcache"` for
-   * the processes of one machine. The type accepts an environment variable, but undefined throws.
+   * the processes of one machine. The type includes `undefined` so that you can pass an environment variable, but an
+   * undefined value throws.
    */
   readonly coordination: string | Embedded | undefined;
   /**
@@ -44,10 +45,10 @@ export interface SharedCache<V = unknown> extends Cache<V> {
 }
 
 /**
- * Returns a cache that this process shares with all others of the same `coordination`. Its node joins at the first
- * call, at `bindToProcess`, or when an HTTP server of the process listens, and hands its entries over when the process
- * ends. Further calls for the same cluster use the same node, and may omit its options but not change them. Throws
- * OPTION_INVALID.
+ * Returns a cache that this process shares with all other processes that have the same `coordination` and `platform`.
+ * Its node joins at the first call, at `bindToProcess`, or when an HTTP server of the process listens, and hands its
+ * entries over when the process ends. Further calls for the same cluster use the same node, and may omit its options
+ * but not change them. Throws OPTION_INVALID.
  *
  * @example
  * const cache = sharedCache({ coordination: "./.ringcache" });

@@ -28,7 +28,10 @@ export interface EntryChange {
   readonly key: string;
 }
 
-/** Entries with this tag were removed, or marked stale if the mode is `expire`. Emitted once per partition that had one. */
+/**
+ * Entries with this tag were removed, or marked stale if the mode is `expire`. Emitted once per partition that had such
+ * an entry.
+ */
 export interface TagChange {
   readonly type: "invalidate";
   readonly tag: string;

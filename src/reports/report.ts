@@ -50,9 +50,12 @@ export interface NodeSample {
 export interface BackedCacheStatus {
   readonly name: string;
   readonly unsaved_entries: number;
-  /** Their memory on their owners. */
+  /** The memory that the unsaved entries use on their owners. */
   readonly unsaved_bytes: number;
-  /** The unsaved entries that `save` has rejected on their own. In an outage, only some are tried on their own. */
+  /**
+   * The unsaved entries that `save` has rejected in a batch of one. During a database outage, only some entries are
+   * tried singly, so more may be affected.
+   */
   readonly failing_entries: number;
   /** The age of the oldest unsaved write, or 0. */
   readonly oldest_unsaved_seconds: number;

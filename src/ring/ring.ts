@@ -678,9 +678,9 @@ export class Ring extends RingEmitter {
   }
 
   /**
-   * Ties a ring of `joinRing` to its process. On SIGTERM and SIGINT it hands its partitions over, or releases them, before
-   * the application's own listeners run. Resolves when `onOwn` has loaded this node's share, and reports that to PM2 and
-   * `node:cluster`. @public
+   * Ties a ring of `joinRing` to its process. On SIGTERM and SIGINT it hands its partitions over, or releases them,
+   * before the application's own listeners run. Resolves when `onOwn` has loaded this node's share, and then reports
+   * ready to PM2 and `node:cluster`. @public
    */
   bindToProcess(options: BindOptions = {}): Promise<void> {
     const bind = (): Promise<void> => {

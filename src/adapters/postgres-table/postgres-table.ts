@@ -16,13 +16,16 @@ import { merged, serializerOf, valuesIn, withoutChanges } from "./rows.ts";
 import { ensureVersions, raiseVersions } from "./versions.ts";
 
 export interface PostgresTableOptions extends Pick<BackedCacheOptions<unknown>, "delay" | "ttl"> {
-  /** Makes this column the value, instead of the row. `NULL` then counts as no value, and a `bigint` is a number if that is exact. */
+  /**
+   * Makes this column the value, instead of the row. `NULL` then counts as no value, and a `bigint` is returned as a
+   * number if the conversion is exact.
+   */
   readonly column?: string;
 }
 
 /**
- * Returns the options of a backed cache for a table, whose `name` may include the schema. If it is unsuitable, the backed cache's
- * calls throw OPTION_INVALID.
+ * Returns the options of a backed cache for a table, whose `name` may include the schema. If the table is unsuitable,
+ * the backed cache's calls throw OPTION_INVALID.
  */
 export function postgresTable<V = Record<string, unknown>>(
   pool: TablePool,

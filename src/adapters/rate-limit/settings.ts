@@ -9,8 +9,8 @@ export interface RateLimitStoreOptions {
   /** Identifies the limit in all processes, such as `"login"`. Limits with the same name and window share their counters. */
   readonly name: string;
   /**
-   * The share of the limit, from 0 to 1, by which a window may exceed it, so that most requests send no message. Limiters
-   * whose options depend on the exact count don't use it. Default: 0, an exact limit.
+   * The share of the limit, from 0 to 1, by which the calls in a window may exceed the limit, so that most requests
+   * send no message. Limiters whose options depend on the exact count don't use it. Default: 0, an exact limit.
    */
   readonly tolerance?: number | undefined;
 }

@@ -7,7 +7,7 @@ import { requireWindowMs, type Settings, settingsOf } from "./settings.ts";
 import { subjectOf } from "./subjects.ts";
 
 export interface ThrottlerStorageOptions {
-  /** Keeps the counters apart from those of other applications in the same cluster. Default: `"throttler"`. */
+  /** Keeps the counters apart from the counters of other applications in the same cluster. Default: `"throttler"`. */
   readonly name?: string;
 }
 

@@ -126,7 +126,7 @@ export class BackedCache<V = unknown> {
     });
   }
 
-  /** Deletes the value. `save` gets a change without one. */
+  /** Deletes the value. `save` gets a change that has no `value`. */
   async delete(key: BackedKey, call?: CallOptions): Promise<void> {
     checkCall(call, "delete");
     await this.#writeBeforeClose(key, call, (name, writer) => writer.replace(name, absent, call));
@@ -200,8 +200,9 @@ export class BackedCache<V = unknown> {
   }
 
   /**
-   * Saves every write that any process had acknowledged before the call. With a key, no other row can make it
-   * fail. It retries until `timeout`, and then throws SAVE_FAILED with the last error, or DEADLINE_EXCEEDED.
+   * Saves every write that any process had acknowledged before the call. With a key, it waits only for that key, so a
+   * failure of another row doesn't fail the call. It retries until `timeout`, and then throws SAVE_FAILED with the last
+   * error, or DEADLINE_EXCEEDED.
    *
    * @example
    * await backed.set("7", ["book"]);

@@ -49,9 +49,9 @@ export interface BackedCacheOptions<V> {
   /** Reads the keys from the primary database, and omits those without a value. It may take up to 10 s. */
   load(keys: string[]): ReadonlyMap<string, V | undefined> | PromiseLike<ReadonlyMap<string, V | undefined>>;
   /**
-   * Writes up to 500 changes, which have distinct keys and are sorted by key. A change may arrive late or more than once, so it
-   * must apply only if its version is greater than that of the row, even a deleted one. It may take up to 30 s.
-   * Without it, the backed cache only reads.
+   * Writes up to 500 changes, which have distinct keys and are sorted by key. A change may arrive late or more than
+   * once, so apply a change only if its version is greater than the row's version, even if the row has been deleted. It
+   * may take up to 30 s. Without it, the backed cache only reads.
    */
   save?(changes: UnsavedChange<V>[]): unknown;
   /** How long a write may wait for others before it is saved, at most 24 h. Default: 1 s. */

@@ -39,8 +39,9 @@ export interface CodecOptions<V> {
   /** Compresses stored values, transparently to library, HTTP and Redis readers. Default: disabled. */
   readonly compress?: CompressOptions;
   /**
-   * The version of the values' shape, a number or a string. An entry that was stored with another version is a miss, but
-   * writes and removals affect it. Sessions, locks, rate limits and backed caches ignore it. Default: 0.
+   * The version of the values' shape, a number or a string. An entry that was stored with another version reads as a
+   * miss, but writes and removals still affect the entry. Sessions, locks, rate limits and backed caches ignore this
+   * option. Default: 0.
    */
   readonly version?: string | number;
 }

@@ -27,7 +27,10 @@ const chunkEntries = 256;
 /** The context of a cache's hook. */
 export interface CacheHookContext<Reason, V = unknown> extends OwnershipChange<Reason> {
   readonly ring: Ring;
-  /** The entries of the hook's partitions. The cache's own methods would wait for the hook. */
+  /**
+   * The entries of the hook's partitions. Use this object in a hook, because the methods of the ordinary cache would
+   * wait for the hook to finish.
+   */
   readonly cache: HookCache<V>;
 }
 
@@ -44,7 +47,9 @@ export interface HookCache<V = unknown> {
   setMany(from: {
     readonly backup: Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
   }): Promise<number>;
-  /** Yields the values of database 0, except locks, collections, cached query results and those that can't be decoded. */
+  /**
+   * Yields the values of database 0, except locks, collections, cached query results and values that can't be decoded.
+   */
   entries(options?: { readonly prefix?: string }): AsyncGenerator<[string, V], void>;
   /** Yields a backup of that partition, in chunks. */
   entries(options: { readonly backup: number }): AsyncGenerator<Buffer, void>;

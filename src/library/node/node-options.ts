@@ -38,14 +38,17 @@ import type { CacheHookContext } from "./hook-cache.ts";
 export interface CacheDataOptions {
   /**
    * Data folder, created if it doesn't exist. The processes of `sharedCache` can share it unless they set `node`.
-   * Otherwise it is exclusive to one node.
+   * Otherwise only one node can use the folder.
    */
   readonly dir: string;
   /** When writes are synced to disk: before acknowledgement, once a second (the default), or when the OS decides. */
   readonly fsync?: Fsync;
   /** Size limit of the folder's attic, at least 32 MiB. Default: `"auto"`, twice `maxMemory`, at least 1 GiB. */
   readonly atticMax?: number | string;
-  /** When the attic is full: throw `ATTIC_FULL` at startup (the default), or delete the replicas bound for it. */
+  /**
+   * When the attic is full: throw `ATTIC_FULL` at startup (the default), or delete the replicas that would be moved to
+   * the attic.
+   */
   readonly atticFull?: AtticPolicy;
 }
 
@@ -82,13 +85,16 @@ export interface NodeOptions<V = unknown> extends MemberOptions {
    * disabled, except with `sharedCache`.
    */
   readonly near?: false | NearOptions;
-  /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Use the same on all nodes. Default: `"s3-fifo"`. */
+  /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Must match on all nodes. Default: `"s3-fifo"`. */
   readonly eviction?: EvictionPolicy;
-  /** Glob patterns of keys that are never evicted, like `--no-evict` of a server. Default: those of the running members. */
+  /**
+   * Glob patterns of keys that are never evicted, like `--no-evict` of a server. Default: the patterns of the running
+   * members.
+   */
   readonly noEvict?: readonly string[];
   /**
    * When all holders of a partition vanish and none has `data`: restart it empty within about two minutes (the
-   * default), or wait for an operator. One member with `"wait"` decides for all.
+   * default), or wait for an operator. If any member has `"wait"`, the whole cluster waits.
    */
   readonly membersLost?: MembersLostPolicy;
   /** Persists entries on disk, so that they survive a restart of this process or the cluster. Default: memory only. */

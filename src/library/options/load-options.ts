@@ -33,11 +33,14 @@ export interface DefaultOptions extends EntryOptions {
 }
 
 export interface LoadOptions extends DefaultOptions, CallOptions {
-  /** Limits the wait for the cache or another process's factory, and then that for this process's own. Default: only `hardTimeout` limits a load. */
+  /**
+   * Limits the wait for the cache or for another process's factory. It then starts again, and limits the wait for this
+   * process's own factory. Default: only `hardTimeout` limits a load.
+   */
   readonly timeout?: Duration;
   /**
-   * Runs the factory even if a fresh value is stored. Others read the old value until the call resolves, and never
-   * afterwards. If the factory fails or the cache is unavailable, the call rejects and that value may stay.
+   * Runs the factory even if a fresh value is stored. Other callers may read the old value until the call resolves, but
+   * never afterwards. If the factory fails or the cache is unavailable, the call rejects and the old value may remain.
    */
   readonly forceFresh?: boolean;
 }

@@ -44,16 +44,18 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   }
 
   /**
-   * Caches the SELECT statements that any client of the module `pg` sends for `tables`, and makes its writes resolve only once
-   * all processes see them. It also succeeds in an outage, within 3 s. Throws OPTION_INVALID for an unsupported version.
+   * Caches the SELECT statements that any client of the module `pg` sends for `tables`, and makes each write through it
+   * resolve only once all processes see the write. `attach` also succeeds in an outage, within 3 s. Throws
+   * OPTION_INVALID for an unsupported version.
    */
   async attach(pg: { readonly Client: unknown } | { readonly default: unknown }): Promise<void> {
     await this.#attacher.attach(pg);
   }
 
   /**
-   * Like `Cache.getOrSet`, but a change of the rows in `reads` invalidates the result. While changes may be missed, the
-   * factory runs without the cache, as `whenUnavailable` describes. Also throws OPTION_INVALID and TTL_INVALID.
+   * Like `Cache.getOrSet`, but a change of the rows in `reads` invalidates the result. While the query cache can't
+   * follow the database's changes, the factory runs without the cache, as `whenUnavailable` describes. Also throws
+   * OPTION_INVALID and TTL_INVALID.
    */
   getOrSet<V>(
     key: string,
@@ -117,7 +119,10 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
     return this.#user.engine.status();
   }
 
-  /** Undoes `attach` and closes the connection, as closing the cache does, unless an equal query cache still needs them. Later calls throw CLOSED. */
+  /**
+   * Undoes `attach` and closes the connection, as closing the cache does, unless another query cache with equal options
+   * still needs them. Later calls throw CLOSED.
+   */
   close(): Promise<void> {
     return this.#user.close();
   }

@@ -8,15 +8,24 @@ export type { StatementStatus, TableStatus };
 export interface QueryCacheStatus {
   /** The share of all statements, including writes, that were hits. From 0 to 1. Present only after `attach`. */
   readonly hit_rate?: number;
-  /** The hits, and an estimate of the time that they would have taken in the database, with their round trips. Requests gain less. */
+  /**
+   * The hits, and an estimate of the time that they would have taken in the database, with their round trips. Requests
+   * save less time than this, because their statements may overlap.
+   */
   readonly avoided?: { readonly statements: number; readonly database_ms: number };
   /** Estimates of what `attach` has cost this process and the database. */
   readonly costs?: Readonly<Record<"interception_ms" | "trigger_ms" | "signal_ms" | "catch_up_ms", number>>;
   /** Present if `costs` exceed the database time avoided. */
   readonly advice?: string;
-  /** The first term of `time`, minus the others. It omits some costs, and isn't request time, so prefer `avoided` and `costs`. */
+  /**
+   * `time.saved_ms`, minus `miss_ms`, `trigger_ms` and `wait_ms`. It omits some costs, and isn't request time, so
+   * prefer `avoided` and `costs`.
+   */
   readonly net_saved_ms?: number;
-  /** The terms of `net_saved_ms`. `trigger_ms` is the sum of those in `tables`, and `wait_ms` is what writes have waited for signals. */
+  /**
+   * The terms of `net_saved_ms`. `trigger_ms` is the sum of the tables' `trigger_ms`, and `wait_ms` is the time that
+   * writes have waited for signals.
+   */
   readonly time?: Readonly<Record<"saved_ms" | "miss_ms" | "trigger_ms" | "wait_ms", number>>;
   /** The database's URL, without credentials. */
   readonly database: string;
@@ -24,7 +33,7 @@ export interface QueryCacheStatus {
   readonly lag_ms?: number;
   /** The tags that this process has invalidated because of changes in the database. */
   readonly invalidations: number;
-  /** How often it has invalidated all results, because changes may have been missed. */
+  /** How often this process has invalidated all results, because changes may have been missed. */
   readonly resets: number;
   /** Reads that ran their query without the cache. */
   readonly bypassed_reads: number;

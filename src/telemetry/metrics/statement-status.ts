@@ -8,7 +8,10 @@ export interface StatementStatus {
   readonly hit_rate: number;
   /** An estimate of the database time that the hits have avoided, minus their lookups. */
   readonly saved_ms: number;
-  /** What it depends on: `public.products` for a whole table, or `public.products (id)` for rows selected by a column. */
+  /**
+   * What the statement's results depend on: `public.products` for a whole table, or `public.products (id)` for rows
+   * selected by a column.
+   */
   readonly tables: readonly string[];
   /** Why its latest call wasn't cacheable. */
   readonly reason?: string;
