@@ -4,6 +4,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { RingcacheError } from "../base/errors.ts";
 import type { Request } from "../engine/keyspace/operation.ts";
+import type { Result } from "../engine/results/result.ts";
 import type { Done } from "../node/protocol/answers.ts";
 import { createTestCache, type TestCache } from "../testing.ts";
 import { Cache } from "./cache.ts";
@@ -18,6 +19,7 @@ let cache: Cache;
 let fate: "answered" | "request lost" | "reply lost";
 
 class Holder extends DirectNode {
+  override execute<R extends Result>(request: Request<R>, done: Done<R>): void;
   override execute(request: Request, done: Done): void {
     const fail = () => done(new RingcacheError("DEADLINE_EXCEEDED", fate, { outcome: "unknown" }), null, "");
     if (fate === "request lost") fail();

@@ -212,7 +212,7 @@ test("the code in the manual and the examples finds every member that it uses in
   }
 });
 
-test("one paragraph of the manual mentions createCache, and no example does", () => {
+test("only the reference and the README's note on hooks mention createCache, and no example does", () => {
   const mentions = taught.flatMap((path) =>
     read(path)
       .split("\n\n")
@@ -220,7 +220,7 @@ test("one paragraph of the manual mentions createCache, and no example does", ()
       .filter((text) => !text.startsWith("#") && /createCache(?! as createManager)/.test(text))
       .map(() => path),
   );
-  expect(mentions).toEqual(["docs/reference/library.md"]);
+  expect(mentions).toEqual(["README.md", "docs/reference/library.md"]);
 });
 
 test("every near object in the manual and the examples sets frozen", () => {

@@ -6,6 +6,7 @@ import { systemRuntime as runtime } from "../../src/base/runtime.ts";
 import { defaultNodeConfig } from "../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
 import type { Operation, Request } from "../../src/engine/keyspace/operation.ts";
+import type { Result } from "../../src/engine/results/result.ts";
 import { type HttpApi, startHttp } from "../../src/http/server.ts";
 import { CacheNode } from "../../src/node/node.ts";
 import type { Done } from "../../src/node/protocol/answers.ts";
@@ -28,6 +29,7 @@ class RecordingService extends ServiceSlot {
   /** If true, the most common commands are batched, and aren't recorded. */
   hasBatch = false;
 
+  override execute<R extends Result>(request: Request<R>, done: Done<R>, deadlineMs?: number): void;
   override execute(request: Request, done: Done, deadlineMs?: number): void {
     this.operations.push(...("parts" in request ? request.parts : [request]));
     super.execute(request, done, deadlineMs);

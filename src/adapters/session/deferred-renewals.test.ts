@@ -16,6 +16,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import { mayChange } from "../../engine/operations/execute.ts";
+import type { Result } from "../../engine/results/result.ts";
 import { Cache } from "../../library/cache.ts";
 import { Codec } from "../../library/encoding/codec.ts";
 import { DirectNode } from "../../library/node/direct-node.ts";
@@ -29,6 +30,7 @@ class Worker extends DirectNode {
   writeCount = 0;
   isFailing = false;
 
+  override execute<R extends Result>(request: Request<R>, done: Done<R>): void;
   override execute(request: Request, done: Done): void {
     if (mayChange(request)) this.writeCount++;
     if (this.isFailing) done(new RingcacheError("DISK_FULL", "refused"), null, "");

@@ -17,6 +17,7 @@ import { Code, type Operation, ofKey, operation, setOf } from "../../engine/keys
 import { execute, partsOf } from "../../engine/operations/execute.ts";
 import { foundOf, putOf } from "../../engine/operations/types/entries.ts";
 import type { Result } from "../../engine/results/result.ts";
+import { succeeded } from "../../engine/results/result.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
 import { imagesOf } from "../../node/backup/exported-partition.ts";
 import { Type } from "../../storage/extension.ts";
@@ -50,10 +51,10 @@ const largeSet = Array.from({ length: 20 }, (_, i) =>
 );
 const restore = (...args: string[]): ReturnType<typeof ask> =>
   ask(["restore", ...args, "--json", "--url", `http://127.0.0.1:${http.port}`]);
-const apply = (one: Operation): Promise<Result> =>
+const apply = <R extends Result>(one: Operation<R>): Promise<R> =>
   new Promise((resolve) => service.execute(one, (_, result) => resolve(result)));
 const get = async (name: string): Promise<string | undefined> =>
-  foundOf(await apply(ofKey(Code.find, Buffer.from(name))))?.value.toString();
+  foundOf(succeeded(await apply(ofKey(Code.find, Buffer.from(name)))))?.value.toString();
 
 async function writeBackup(name: string, atMs: number, writes: readonly Operation[]): Promise<string> {
   const store = new PartitionStore({ seed: { low: 1, high: 2 } });
@@ -175,5 +176,8 @@ test("a key that a client creates during staging is kept", async () => {
 
 test("an idle timeout is not restored as a TTL", async () => {
   await restore(await writeBackup("a.bak", Date.now(), [putOf(key, key, { idleMs: 3_600_000 })]));
-  expect(foundOf(await apply(ofKey(Code.find, key)))).toMatchObject({ idleMs: 3_600_000, lifeMs: 0 });
+  expect(foundOf(succeeded(await apply(ofKey(Code.find, key))))).toMatchObject({
+    idleMs: 3_600_000,
+    lifeMs: 0,
+  });
 });

@@ -12,6 +12,7 @@ import { systemRuntime } from "../../base/runtime.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
 import { partsOf } from "../../engine/operations/execute.ts";
 import { foundOf } from "../../engine/operations/types/entries.ts";
+import { succeeded } from "../../engine/results/result.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
 
@@ -83,7 +84,7 @@ test("PUT sets an entry's tags and stale period from the query", async () => {
   expect(stored.toString()).toBe('{"success":true,"node":"node-1"}');
   const found = await new Promise((resolve) => {
     service.execute(ofKey(Code.find, Buffer.from("tagged")), (_error, result) => {
-      const { value, tags, isStale } = foundOf(result)!;
+      const { value, tags, isStale } = foundOf(succeeded(result))!;
       resolve([value.toString(), tags.map(String), isStale]);
     });
   });

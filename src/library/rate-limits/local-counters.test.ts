@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/results/result.ts";
 import type { Done } from "../../node/protocol/answers.ts";
 import { createTestCache, type TestCache } from "../../testing.ts";
 import { Cache } from "../cache.ts";
@@ -47,6 +48,7 @@ class Process extends DirectNode {
     return 4;
   }
 
+  override execute<R extends Result>(request: Request<R>, done: Done<R>): void;
   override execute(request: Request, done: Done): void {
     const { fate } = this;
     const outcome = fate === "refused" ? "none" : "unknown";

@@ -8,7 +8,7 @@ import { atomicBatchOf, Code, ofKey, operation, type Request } from "../../engin
 import { foundOf, type Put, putOf } from "../../engine/operations/types/entries.ts";
 import { Status } from "../../engine/operations/types/load-completion.ts";
 import { loadedOf, loadOf } from "../../engine/operations/types/loads.ts";
-import { detached, type Result } from "../../engine/results/result.ts";
+import { detached, type Result, succeeded } from "../../engine/results/result.ts";
 import { decodeChunk } from "../backup/chunk.ts";
 import { importImage } from "../backup/import.ts";
 import type { CacheNode } from "../node.ts";
@@ -27,7 +27,7 @@ async function start(config: Partial<NodeConfig> = base, size = 3): Promise<Memo
   return cluster;
 }
 
-function execute(node: CacheNode, request: Request): Promise<Result> {
+function execute<R extends Result>(node: CacheNode, request: Request<R>): Promise<R> {
   return new Promise((resolve, reject) =>
     node.execute(request, (error, result) =>
       error === undefined ? resolve(detached(result)) : reject(error),
@@ -248,7 +248,7 @@ describe("a full exempt share", () => {
         eager: 0,
         waitsForLoad: true,
       };
-      return loadedOf(await execute(node, loadOf(Buffer.from("k"), asked)));
+      return loadedOf(succeeded(await execute(node, loadOf(Buffer.from("k"), asked))));
     };
     const { token } = await load(1, 0);
     const waiting = load(2, 60_000);
@@ -264,7 +264,7 @@ describe("a full exempt share", () => {
 describe("Put.isExempt", () => {
   const withoutPatterns = { ...base, eviction: "lru" as const, noEvict: [] };
   const isExempt = async (node: CacheNode, key: string) =>
-    foundOf(await execute(node, ofKey(Code.find, Buffer.from(key))))?.isExempt;
+    foundOf(succeeded(await execute(node, ofKey(Code.find, Buffer.from(key)))))?.isExempt;
 
   test("survives changes of the entry, moves and a burst", async () => {
     const cluster = await start(withoutPatterns, 2);

@@ -25,7 +25,8 @@ import {
   loadOf,
   waitUntilRemoved,
 } from "../../engine/operations/types/loads.ts";
-import { detached, type Result } from "../../engine/results/result.ts";
+import { detached, type Failure, type Result } from "../../engine/results/result.ts";
+import type { LoadTuple } from "../../engine/results/tuples.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 import { DedupRecords } from "./deduplication.ts";
 import { OwnedPartition } from "./owned-partition.ts";
@@ -48,20 +49,24 @@ function partitionOf(ownershipEpoch: number): OwnedPartition {
   return new OwnedPartition(testHost("a"), 0, ownershipEpoch, data);
 }
 
-function ask(request: Request, reported: (result: Result) => void, at = owned): void {
+function ask<R extends Result>(
+  request: Request<R | Failure>,
+  reported: (result: R) => void,
+  at = owned,
+): void {
   const failed = (error: Error): void => {
     throw error;
   };
   const answer = {
     waits: () => clockMs + 60_000,
-    done: (_: number, result: Result) => reported(detached(result)),
+    done: (_: number, result: Result) => reported(detached(result) as R),
     failed: (_: number, error: Error) => failed(error),
   };
   at.submit(request, answer, 0, clockMs);
 }
 
-function now(request: Request, at = owned): Result {
-  let answer: { result: Result } | undefined;
+function now<R extends Result>(request: Request<R | Failure>, at = owned): R {
+  let answer: { result: R } | undefined;
   ask(request, (result) => (answer = { result }), at);
   expect(answer, "expected an immediate result").toBeDefined();
   return answer!.result;
@@ -217,6 +222,6 @@ test.each<[string, () => unknown]>([
   owned.expire(clockMs);
   expect(reported).toBeUndefined();
   happen();
-  expect(loadedOf(reported!).status).toBe(Status.again);
+  expect(loadedOf(reported as LoadTuple).status).toBe(Status.again);
   expect(owned.waiting).toBe(0);
 });

@@ -7,6 +7,7 @@ import { thisRelease } from "../../../src/config/release.ts";
 import { Keyspace } from "../../../src/engine/keyspace/keyspace.ts";
 import type { Request } from "../../../src/engine/keyspace/operation.ts";
 import { execute } from "../../../src/engine/operations/execute.ts";
+import type { Result } from "../../../src/engine/results/result.ts";
 import { encodeChunk } from "../../../src/node/backup/chunk.ts";
 import type { CacheService, LookedUp } from "../../../src/node/cache-service.ts";
 import type { WireAncestor } from "../../../src/node/partition/ancestry-wire.ts";
@@ -72,6 +73,7 @@ export class StoreService implements CacheService {
     }
   }
 
+  execute<R extends Result>(request: Request<R>, done: Done<R>): void;
   execute(request: Request, done: Done): void {
     if (this.#held === undefined) {
       this.#run(request, done);

@@ -9,7 +9,7 @@ import { decodeEffects, encodeEffects } from "../../keyspace/effects.ts";
 import { Compression } from "../../keyspace/entry.ts";
 import { Keyspace } from "../../keyspace/keyspace.ts";
 import { Code, type Operation, ofKey } from "../../keyspace/operation.ts";
-import { detached, type Result } from "../../results/result.ts";
+import { detached, type Result, succeeded } from "../../results/result.ts";
 import { execute } from "../execute.ts";
 import { type Found, foundOf, type Put, putOf, storedOf } from "./entries.ts";
 import { replaces } from "./keys.ts";
@@ -29,7 +29,7 @@ beforeEach(() => {
 });
 
 /** Executes the operation, replicates its effects, and checks that the replica matches. */
-function run(request: Operation): Result {
+function run<R extends Result>(request: Operation<R>): R {
   keyspace.begin(nowMs, lsn + 1, true);
   const result = detached(execute(keyspace, request));
   if (keyspace.changes > 0) lsn++;
@@ -37,14 +37,14 @@ function run(request: Operation): Result {
   for (const effect of effects) expect(isApplicable(replica, effect, true)).toBe(true);
   applyEffects(replica, effects, lsn);
   expect(replica.store.digest()).toBe(keyspace.store.digest());
-  return result;
+  return result as R;
 }
 
 const one = (code: Code, given: OperationArguments = {}, ...keys: string[]): Result =>
   run(byPosition(code, (keys.length > 0 ? keys : ["k"]).map(bytes), given));
 const put = (value: string, given: Put = {}): ReturnType<typeof storedOf> =>
-  storedOf(run(putOf(bytes("k"), bytes(value), given)));
-const find = (key = "k"): Found | undefined => foundOf(run(ofKey(Code.find, bytes(key))));
+  storedOf(succeeded(run(putOf(bytes("k"), bytes(value), given))));
+const find = (key = "k"): Found | undefined => foundOf(succeeded(run(ofKey(Code.find, bytes(key)))));
 const get = (key = "k"): string | undefined => {
   const found = run(ofKey(Code.get, bytes(key))) as { buffer: Buffer } | null;
   return found?.buffer.toString("latin1");
