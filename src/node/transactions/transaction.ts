@@ -232,7 +232,7 @@ export class Transaction {
       (error, result, node) => {
         this.#pendingWrites -= writes;
         if (error !== undefined) return done(error, null, node);
-        const [answer, ...results] = result;
+        const [answer] = result;
         if (answer !== accepted) {
           this.#declined(partition, answer);
           this.#dispatch(request, partition, done, true);
@@ -242,7 +242,7 @@ export class Transaction {
             this.#written.delete(partition);
             this.#written.add(partition);
           }
-          done(undefined, request.code === atomicBatchCode ? results : results[0]!, node);
+          done(undefined, request.code === atomicBatchCode ? result.slice(1) : result[1]!, node);
         }
       },
     );
