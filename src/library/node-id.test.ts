@@ -61,12 +61,14 @@ test.each(["stops", "crashes"])(
   },
 );
 
-test("an unnamed member gets the ID node-1 in a cluster of applications, but not in one with servers", async () => {
+test("an unnamed member that joins an existing cluster leaves the ID node-1 to an earlier holder, which may come back", async () => {
   const idBeside = async (options: CreateCacheOptions<unknown>): Promise<string> => {
     const coordination = new Embedded();
+    const founder = await open({ coordination });
     await open({ coordination, node: "node-2", ...options });
+    await founder.close();
     return (await open({ coordination })).node.nodeId;
   };
-  expect(await idBeside({})).toBe("node-1");
+  expect(await idBeside({})).not.toBe("node-1");
   expect(await idBeside({ advertiseHttp: "127.0.0.1:8082" })).not.toBe("node-1");
 });

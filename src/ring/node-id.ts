@@ -26,8 +26,8 @@ export interface UnnamedMember {
 }
 
 /**
- * The default id if no other node can need it, and otherwise a generated one. A node that is restarting is still in
- * the partition map. A server that has left may come back too, so the id is also left free in a cluster with servers.
+ * The default id for the founder of a new cluster, and otherwise a generated one. In an existing cluster, an earlier holder
+ * of the default id may come back although the partition map no longer lists it, as a paused process does.
  */
 export async function unnamedMemberId({
   config,
@@ -43,12 +43,9 @@ export async function unnamedMemberId({
   const mapStore = new MapStore({ bucket, partitions, runtime, log: silentLog, writer: "" });
   try {
     await startup.within("the partition map", mapStore.start());
-    const { epoch, members } = mapStore.map;
     // Without a map, a cluster is still being created or waits to be restored from data folders.
-    const mayBeAwaited = epoch === 0 && (exists || mapStore.recoveryRequest !== undefined);
-    return mayBeAwaited || members.some(({ id, http }) => id === node || http !== "")
-      ? generateNodeId()
-      : node;
+    const isNew = mapStore.map.epoch === 0 && !exists && mapStore.recoveryRequest === undefined;
+    return isNew ? node : generateNodeId();
   } finally {
     mapStore.close();
   }

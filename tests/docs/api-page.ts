@@ -78,7 +78,7 @@ const details: Readonly<Record<string, string>> = {
 - A join that times out has the store's last error as its \`cause\`.
 - \`near\` is off by default, and there is no Redis server for \`redisUrl()\`.
 - \`coordination\` defaults to \`"nats://localhost:4222"\`.
-- An unnamed member, also of \`joinRing\`, takes the ID \`node-1\` if that is free and the cluster has no \`ringcache start\` servers.
+- An unnamed member, also of \`joinRing\`, takes the ID \`node-1\` if it founds a new cluster. Otherwise it gets a generated ID.
 - It opens only \`data.dir\` itself, not the subfolders of a [pool](data-folders.md#a-pool-of-workers).`,
 };
 
