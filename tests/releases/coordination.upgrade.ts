@@ -13,7 +13,9 @@ import {
   temporaryFolder,
   writeClusters,
 } from "./compatibility/stored-cluster.ts";
-import { lastRelease, programOf, releases } from "./releases.ts";
+import { lastRelease, prebuild, programOf, releases } from "./releases.ts";
+
+prebuild(lastRelease.commit);
 
 async function startStore(backend: Backend): Promise<string> {
   const store = await backend.start();

@@ -4,7 +4,9 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { Cluster, Program, settled } from "../support/processes/node-process.ts";
 import { startNatsServer } from "../support/servers/nats.ts";
-import { lastRelease, programOf } from "./releases.ts";
+import { lastRelease, prebuild, programOf } from "./releases.ts";
+
+prebuild(lastRelease.commit);
 
 test("data folders of the last release survive an upgrade, a rollback and a crash, with empty attics", async () => {
   const old = programOf(lastRelease.commit);

@@ -11,7 +11,9 @@ import { startNatsServer } from "../support/servers/nats.ts";
 import { folder } from "../support/servers/test-store.ts";
 import { SharedProcess } from "../support/shared-process.ts";
 import { checkout, ringcache } from "./compatibility/dev-cluster.ts";
-import { folderOf, lastRelease, programOf } from "./releases.ts";
+import { folderOf, lastRelease, prebuild, programOf } from "./releases.ts";
+
+prebuild(lastRelease.commit);
 
 const entries = 200;
 const keys = Array.from({ length: 16 }, (_, i) => `key:${i}`);

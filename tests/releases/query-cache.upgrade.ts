@@ -19,7 +19,9 @@ import type { Program } from "../support/processes/node-process.ts";
 import { password } from "../support/servers/postgres.ts";
 import { SharedProcess } from "../support/shared-process.ts";
 import { installBuild } from "../support/upstream.ts";
-import { folderOf, lastRelease, programOf } from "./releases.ts";
+import { folderOf, lastRelease, prebuild, programOf } from "./releases.ts";
+
+prebuild(lastRelease.commit, "9beead67");
 
 const { empty } = useServer();
 

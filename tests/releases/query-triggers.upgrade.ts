@@ -12,7 +12,9 @@ import {
   useServer,
   watched,
 } from "../query-cache/shop.ts";
-import { folderOf, lastRelease } from "./releases.ts";
+import { folderOf, lastRelease, prebuild } from "./releases.ts";
+
+prebuild(lastRelease.commit);
 
 const { empty } = useServer();
 const releases = [

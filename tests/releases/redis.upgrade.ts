@@ -10,7 +10,9 @@ import { redisPort } from "../support/redis/subject.ts";
 import { testSeed } from "../support/seed.ts";
 import { startNatsServer } from "../support/servers/nats.ts";
 import { startRedisServer } from "../support/servers/redis.ts";
-import { lastRelease, programOf } from "./releases.ts";
+import { lastRelease, prebuild, programOf } from "./releases.ts";
+
+prebuild(lastRelease.commit);
 
 type Release = "old" | "new";
 

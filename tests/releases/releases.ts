@@ -31,6 +31,14 @@ export function folderOf(commit: string): string {
   }).trim();
 }
 
+/**
+ * Call it at the top of a file whose tests are long. On a busy machine, a first build takes two minutes, which would count
+ * against a test's timeout.
+ */
+export function prebuild(...commits: string[]): void {
+  for (const commit of commits) folderOf(commit);
+}
+
 /** The `ringcache` command of that commit. */
 export function programOf(commit: string): string {
   return join(folderOf(commit), "dist", "cli", "main.js");

@@ -10,7 +10,9 @@ import { projectWith } from "../support/processes/development-project.ts";
 import { checkHooks, LibraryProcess } from "../support/processes/library-process.ts";
 import { nats } from "../support/servers/test-store.ts";
 import { installBuild, root } from "../support/upstream.ts";
-import { folderOf, lastRelease } from "./releases.ts";
+import { folderOf, lastRelease, prebuild } from "./releases.ts";
+
+prebuild(lastRelease.commit);
 
 const nodes = ["a", "b", "c"];
 const partitions = 12;

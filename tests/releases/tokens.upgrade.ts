@@ -2,7 +2,9 @@
 import { expect, onTestFinished, test } from "vitest";
 import { SharedProcess } from "../support/shared-process.ts";
 import { temporaryFolder } from "./compatibility/stored-cluster.ts";
-import { folderOf, lastRelease } from "./releases.ts";
+import { folderOf, lastRelease, prebuild } from "./releases.ts";
+
+prebuild(lastRelease.commit, "9beead67");
 
 test("an upgrade from 0.8.0 keeps the values and the order of tokens and versions, and a full stop raises them", async () => {
   const tokens: string[] = [];
