@@ -65,6 +65,7 @@ const expressions = lines(String.raw`
 string.format("%d %i %5d|%-16d|%016d %+d %.15d %%d %s", 2^40, -2^40, -3, 2^33, -2^33, 2^31, 2^35, "a")
 string.format("%x %#X %o %u %d %d %5.2f %q %g", -1, 2^40 + 171, 2^33, 2^63, "1766188800123", -0.5, 2.345, ARGV[2], 1e20)
 string.format("%d", "x")
+("abc"):sub(1, math.huge), ("abc"):find("b", 2^63), ("aaa"):gsub("a", "b", 2^31)
 tonumber("ffffffffff", 16), tonumber("0x1ffffffff"), tonumber("zz", 36), tonumber("8", 8), tonumber("1e3"), tonumber("")
 ("hello"):sub(2, 2^40), ("hello"):sub(2^40), ("hello"):sub(-2^40), ("hello"):find("l", 2^40)
 math.randomseed(42), math.random(), math.random(100), math.random(-5, 5)
