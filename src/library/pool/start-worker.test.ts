@@ -86,8 +86,10 @@ test("a worker skips a spare whose ID another node has taken", async () => {
   await count(await start());
   await first.node.evacuate();
   await first.close();
-  expect((await create()).node.nodeId).toBe(first.node.nodeId);
-  expect(await count(await start())).toEqual(new Set([2]));
+  await create({ node: first.node.nodeId });
+  const worker = await start();
+  expect(worker.node.nodeId).not.toBe(first.node.nodeId);
+  expect(await count(worker)).toEqual(new Set([2]));
 });
 
 test("a stopping worker doesn't hand its entries to a member without a disk", async () => {
