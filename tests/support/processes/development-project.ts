@@ -1,13 +1,14 @@
 /** An application's folder, with this tree's build and the packages of a project in `tests/support/projects`. */
 import { globSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
-import { onTestFinished } from "vitest";
+import { basename, dirname, join } from "node:path";
+import { expect, onTestFinished } from "vitest";
 import { installBuild, installProject, root } from "../upstream.ts";
 
 /** Returns the folder of the installed packages. Each test file has its own, because the files run in parallel. */
 export function installDevelopmentTools(name: string, flags: readonly string[] = []): string {
-  return join(installProject(`tests/support/projects/${name}`, name, flags), "node_modules");
+  const folder = `${name}-for-${basename(expect.getState().testPath!, ".test.ts")}`;
+  return join(installProject(`tests/support/projects/${name}`, folder, flags), "node_modules");
 }
 
 /** The folder exists until the test ends. */
