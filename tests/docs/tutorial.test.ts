@@ -25,10 +25,7 @@ class Tutorial {
   readonly blocks = [...page.matchAll(/^```sh\n(.*?)\n```$/gms)].map(([, block]) => block!);
 
   install(): void {
-    const tools = join(
-      installProject("tests/support/projects/deployment-tools", "application-tools"),
-      "node_modules",
-    );
+    const tools = join(installProject("tests/support/projects/deployment-tools", "tutorial"), "node_modules");
     const packages: Record<string, string> = {
       fastify: join(root, "node_modules/fastify"),
       pm2: join(tools, "pm2"),

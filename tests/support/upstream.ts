@@ -7,7 +7,10 @@ import { fileURLToPath } from "node:url";
 
 export const root: string = fileURLToPath(new URL("../..", import.meta.url));
 
-/** Copies the project `source` to `.artefacts/<name>` and installs its packages, which are kept for the next run. */
+/**
+ * Copies the project `source` to `.artefacts/<name>` and installs its packages, which are kept for the next run.
+ * Each test file needs its own `name`, because files run in parallel and two installations would corrupt the folder.
+ */
 export function installProject(source: string, name: string, flags: readonly string[] = []): string {
   const folder = join(root, ".artefacts", name);
   cpSync(join(root, source), folder, { recursive: true });

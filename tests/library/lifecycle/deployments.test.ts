@@ -18,7 +18,7 @@ import { installBuild, installProject, root } from "../../support/upstream.ts";
 
 let folder: string;
 beforeAll(() => {
-  folder = installProject("tests/support/projects/deployment-tools", "application-tools");
+  folder = installProject("tests/support/projects/deployment-tools", "deployments");
 }, 600_000);
 
 const run = promisify(execFile);

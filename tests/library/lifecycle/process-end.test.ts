@@ -13,7 +13,7 @@ const report = "[RINGCACHE_EXIT] RingcacheWarning: the process is ending without
 let signalExit: string;
 
 beforeAll(() => {
-  const tools = installProject("tests/support/projects/deployment-tools", "application-tools");
+  const tools = installProject("tests/support/projects/deployment-tools", "process-end");
   signalExit = `const { onExit } = process.getBuiltinModule("module").createRequire("${join(tools, "package.json")}")("signal-exit");`;
 }, 600_000);
 
