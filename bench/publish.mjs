@@ -1,7 +1,7 @@
 /**
  *     npm run bench:publish [-- NAME...]
  *
- * Runs the benchmarks that the manual quotes, which takes three to four hours, and stores their results in `results.json`.
+ * Runs the benchmarks that the manual quotes, which takes several hours, and stores their results in `results.json`.
  * Each case there is `[value, baseline, ratio, unit]`, followed by its `details`, if any.
  * A benchmark that is rerun alone on another machine records that.
  * `npx vitest run benchmark-page -u` then regenerates the tables and the chart.
