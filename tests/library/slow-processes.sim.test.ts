@@ -185,6 +185,29 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     expect(frames()).toBe(0);
   });
 
+  test.each([
+    { method: "getMany", count: 20, fault: "killed" },
+    { method: "getMany", count: 20, fault: "paused" },
+    { method: "getOrSetMany", count: 40, fault: "killed" },
+    { method: "getOrSetMany", count: 40, fault: "paused" },
+  ])(
+    "$method of near-cached keys returns each key's own value when the only other member is $fault",
+    async ({ method, count, fault }) => {
+      const { caches, cluster, nodes, settle, wait, warm } = await start(2, { threads });
+      await warm(caches[0]);
+      const names = keys.slice(0, count);
+      const found: Promise<unknown>[] = [];
+      for (let i = 0; i < 300; i++) {
+        if (i === 10 && fault === "killed") cluster.kill(nodes[1]!);
+        if (i === 10) nodes[1]!.process.pause();
+        if (i === 160) nodes[1]!.process.resume();
+        found.push(reads[method]!(caches[0], names));
+        await wait(10);
+      }
+      expect(await settle(Promise.all(found))).toEqual(found.map(() => names));
+    },
+  );
+
   test("a fleet in which all are throttled sends less than half as many reads again", async () => {
     const bytesWith = async (runMs: number) => {
       const { caches, count, nodes, settle, wait } = await start(6, {

@@ -3,6 +3,7 @@
  * replication cost far more than an operation.
  */
 import { RingcacheError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
 import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
 import {
   atomicBatchCode,
@@ -24,8 +25,6 @@ import type { Scope } from "./scope.ts";
 
 /** Keeps a request small enough to share a frame. */
 const batchBytesMax = recordBytesMax / 2;
-/** Returned by {@link KeyChunk.queue} in place of a promise per key. It never settles. */
-const queued = new Promise<never>(() => {});
 
 type Outcome<T> = T | undefined | Promise<T | undefined>;
 
@@ -60,6 +59,8 @@ export class KeyChunk<T> {
   readonly #errors = new Map<number, Error>();
   readonly #unsent = new Map<number, Batch>();
   readonly #pending: Promise<unknown>[] = [];
+  /** The index of the key whose `start` is running. */
+  #adding: number | undefined;
 
   constructor(
     scope: Scope<unknown>,
@@ -75,18 +76,18 @@ export class KeyChunk<T> {
     this.#partitionCount = handle.joining === undefined ? handle.facts.partitionCount : slotCount;
   }
 
-  /** `start` returns the key's result, a promise of it, or what {@link queue} has returned. Undefined means no result. */
+  /** `start` returns the key's result or a promise of it, or else calls {@link queue}. Undefined means no result. */
   add(name: string, start: () => Outcome<T>): void {
-    this.#names.push(name);
+    this.#adding = this.#names.push(name) - 1;
     this.#values.push(undefined);
-    this.#settle(this.#names.length - 1, start);
+    this.#settle(this.#adding, start);
+    this.#adding = undefined;
   }
 
-  /** Like `Scope.execute`, for the key that is being added. */
-  readonly queue = <R extends Result>(
-    operation: Operation<R | Failure>,
-    decode: (result: R) => unknown,
-  ): Promise<never> => {
+  /** Adds the operation to its partition's request. `decode` gives the result of the key that is being added. */
+  queue<R extends Result>(operation: Operation<R | Failure>, decode: (result: R) => unknown): undefined {
+    const index = this.#adding;
+    invariant(index !== undefined, "an operation was queued after its key had been added");
     const key = operation.keys[0]!;
     const partition = partitionOf(slotOf(key.bytes, key.from, key.to), this.#partitionCount);
     // A replica can answer a batch only if no read in it fills the near cache.
@@ -100,11 +101,16 @@ export class KeyChunk<T> {
       batch = { items: [], sizeBytes: 0 };
       this.#unsent.set(id, batch);
     }
-    batch.items.push({ index: this.#names.length - 1, operation, decode });
+    batch.items.push({ index, operation, decode });
     batch.sizeBytes += sizeBytes;
     if (isHeld || batch.items.length === batchOperationsMax) this.#flush(id);
-    return queued;
-  };
+  }
+
+  /** Sends the request at once, on the chunk's terms. */
+  execute<R extends Result, D>(request: Request<R | Failure>, decode: (result: R) => D): Promise<D> {
+    const answer = this.#scope.execute(request, decode, this.#call);
+    return this.#failsFast ? this.#scope.host.breaker.guard(request.keys[0]!.buffer, answer, "none") : answer;
+  }
 
   /** Sends the queued operations, so that a later request of one of their keys can't overtake them. */
   flush(): void {
@@ -141,10 +147,7 @@ export class KeyChunk<T> {
       });
     };
     try {
-      const answer = this.#scope.execute(request, decodeAll, this.#call);
-      await (this.#failsFast
-        ? this.#scope.host.breaker.guard(request.keys[0]!.buffer, answer, "none")
-        : answer);
+      await this.execute(request, decodeAll);
     } catch (error) {
       const isTooLarge = error instanceof RingcacheError && error.code === "OPERATION_TOO_LARGE";
       if (isTooLarge && items.length > 1 && !mayChange(request))
@@ -163,8 +166,8 @@ export class KeyChunk<T> {
   #settle(index: number, outcomeOf: (result: Result) => Outcome<T>, result: Result = null): void {
     try {
       const outcome = outcomeOf(result);
-      if (!(outcome instanceof Promise)) this.#values[index] = outcome;
-      else if (outcome !== queued) this.#await(index, outcome);
+      if (outcome instanceof Promise) this.#await(index, outcome);
+      else if (outcome !== undefined) this.#values[index] = outcome;
     } catch (error) {
       this.#errors.set(index, error as Error);
     }

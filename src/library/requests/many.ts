@@ -2,7 +2,7 @@
 
 import { requireIterable } from "../../config/options.ts";
 import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
-import { beforeLoad } from "../../engine/keyspace/operation.ts";
+import { beforeLoad, type Operation } from "../../engine/keyspace/operation.ts";
 import type { Put } from "../../engine/operations/types/entries.ts";
 import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
@@ -81,12 +81,14 @@ export async function readMany<V, N = never>(
   const { precedesLoad = false } = common as ReadRules<N>;
   // The values' size is unknown until a chunk has been read.
   let share = 1 / batchOperationsMax;
+  const flagged = <O extends Operation>(read: O): O =>
+    precedesLoad ? { ...read, flags: read.flags | beforeLoad } : read;
   await inChunks(keys, { signal: call?.signal, shareOf: () => share }, async (part) => {
     const chunk = new KeyChunk<V | N>(scope, limit, { failsFast: precedesLoad });
     const queuing: ReadRules<N> = {
       ...common,
-      send: (read, decode) =>
-        chunk.queue(precedesLoad ? { ...read, flags: read.flags | beforeLoad } : read, decode),
+      send: (read, decode) => chunk.queue(flagged(read), decode),
+      afterWait: { ...common, send: (read, decode) => chunk.execute(flagged(read), decode) },
     };
     for (const key of part) chunk.add(key, () => read(scope, key, limit, byKey?.get(key) ?? queuing));
     await chunk.end(found);

@@ -45,12 +45,14 @@ export interface ReadRules<N> extends Wanted {
   readonly limits?: CallOptions;
   /** A miss isn't counted, because the load looks the key up again. */
   readonly precedesLoad?: boolean;
+  /** Replaces these rules once the read has waited for a lease, when it is too late to share a request. */
+  readonly afterWait?: ReadRules<N>;
   /** Replaces `Scope.execute`. For `tags`, see `Scope.requiredTags`. */
   send?<R extends Result, T>(
     read: Operation<R | Failure>,
     decode: (result: R) => T,
     tags?: readonly Buffer[],
-  ): Promise<T | undefined>;
+  ): Promise<T | undefined> | undefined;
 }
 
 const noRules: ReadRules<never> = {};
@@ -71,7 +73,7 @@ export function read<V, N = never>(
   if (nearEntry !== undefined) return near!.valueIn(nearEntry, rules.ifNegative);
   const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.value, call ?? rules.limits) : undefined;
   if (lapsed !== undefined)
-    return scope.afterRenewal(name, lapsed, (at) => read(scope, name, call, rules, at));
+    return scope.afterRenewal(name, lapsed, (at) => read(scope, name, call, rules.afterWait ?? rules, at));
   const isAdmitted = near?.admits(name, Detail.value, rules.admission) === true;
   // Compressed values are transferred compressed, and decompressed in this process.
   if (
@@ -89,7 +91,7 @@ export function read<V, N = never>(
   const request = getOf(keySpan(scope.fullKey(name)), onlyUnversioned);
   const decode = (value: Span | null): V | undefined =>
     value === null ? undefined : codec.decode(value, name);
-  return rules.send?.(request, decode) ?? scope.execute(request, decode, call);
+  return rules.send === undefined ? scope.execute(request, decode, call) : rules.send(request, decode);
 }
 
 /** Reads the value with its metadata. With `isNear`, also adds it to the near cache. */
@@ -99,7 +101,7 @@ function readWithMetadata<V, N>(
   isNear: boolean,
   call: CallOptions | undefined,
   rules: ReadRules<N>,
-): Promise<V | N | undefined> {
+): Read<V | N> {
   const key = scope.key(name);
   const tags = scope.requiredTags(rules.tags);
   const pendingRead = isNear ? scope.near!.beginRead(key, true) : undefined;
@@ -116,9 +118,9 @@ function readWithMetadata<V, N>(
       : scope.near!.keep(name, pendingRead, found);
   };
   const request = findOperationOf(key, pendingRead);
-  return (rules.send?.(request, decode, tags) ?? scope.execute(request, decode, call)) as Promise<
-    V | N | undefined
-  >;
+  const answer =
+    rules.send === undefined ? scope.execute(request, decode, call) : rules.send(request, decode, tags);
+  return answer as Read<V | N>;
 }
 
 /** See `Cache.has`. May throw synchronously. */
