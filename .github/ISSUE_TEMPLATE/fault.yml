@@ -22,6 +22,6 @@ body:
     id: versions
     attributes:
       label: Versions
-      placeholder: ringcache 0.10.0, Node 26.15, nats-server 2.12.3, Debian 12
+      placeholder: ringcache 0.11.0, Node 26.15, nats-server 2.12.3, Debian 12
     validations:
       required: true

@@ -79,7 +79,7 @@ export interface About {
   readonly outsider?: { readonly sinceMs: number; readonly foundedAtMs?: number } | undefined;
 }
 
-export const thisRelease: About = { release: "0.10.0", protocols: [4, 4], level: 10 };
+export const thisRelease: About = { release: "0.11.0", protocols: [4, 4], level: 10 };
 
 /** Whether a cluster at this feature level has no nodes of 0.9.0, so that what they can't read may be sent and stored. */
 export function hasLevel10(featureLevel: number): boolean {

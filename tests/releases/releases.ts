@@ -17,6 +17,7 @@ export const releases = [
   { version: "0.7.0", level: 7, commit: "cfa4e1a4" },
   { version: "0.8.0", level: 8, commit: "9beead67" },
   { version: "0.9.0", level: 9, commit: "d621e8ac" },
+  { version: "0.10.0", level: 10, commit: "bc2cc135" },
 ] as const;
 
 /** The only release that can share a live cluster with this tree. */

@@ -1,4 +1,4 @@
-# helm install cache deploy/helm/ringcache --set image=registry.example/ringcache:0.10.0
+# helm install cache deploy/helm/ringcache --set image=registry.example/ringcache:0.11.0
 #
 # Needs Kubernetes 1.30 or later.
 # Pods need users to serve remote clients. Run `ringcache user add app write --users users` for each, then
