@@ -195,7 +195,7 @@ export const errorTable = {
   RELEASE_REFUSED: {
     status: 500,
     meaning:
-      "This node's release doesn't support the cluster's feature level or peer protocol, or a running node is older than 0.9.0. " +
+      "This node's release doesn't support the cluster's feature level or peer protocol, or a running node is older than 0.10.0. " +
       "The message names both releases.",
   },
   DATA_DIR_FOREIGN: {

@@ -81,13 +81,8 @@ export interface About {
 
 export const thisRelease: About = { release: "0.11.0", protocols: [4, 4], level: 10 };
 
-/** Whether a cluster at this feature level has no nodes of 0.9.0, so that what they can't read may be sent and stored. */
-export function hasLevel10(featureLevel: number): boolean {
-  return featureLevel >= 10;
-}
-
 /** The oldest release that can share a live cluster with this one. Its level is the lowest at which a node serves. */
-export const oldestPeer = { release: "0.9.0", level: 9 } as const;
+export const oldestPeer = { release: "0.10.0", level: 10 } as const;
 
 /** Assumed for the maps and member records of 0.1.0, which have no metadata. */
 export const firstReleases: About = { release: "0.1.0", protocols: [2, 2], level: 1 };

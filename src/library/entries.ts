@@ -15,7 +15,7 @@ import {
 import { isFailure, succeeded, wrongTypeError } from "../engine/results/result.ts";
 import type { PutTuple } from "../engine/results/tuples.ts";
 import { Flag } from "../storage/extension.ts";
-import { jsonSerializer, structuredSerializer } from "./encoding/serializers.ts";
+import { encodeWithByteLists, jsonSerializer, structuredSerializer } from "./encoding/serializers.ts";
 import { versionOf, versionText } from "./encoding/versions.ts";
 import { type CallOptions, checkCall } from "./options/calls.ts";
 import type { Condition, SetOptions } from "./options/entry-options.ts";
@@ -122,13 +122,13 @@ export async function compareAndSet<V>(
 }
 
 /** Another way in which the value may be stored. */
-function otherFormOf<V>({ codec, host }: Scope<V>, value: V, usual: Buffer): Buffer | undefined {
+function otherFormOf<V>({ codec }: Scope<V>, value: V, usual: Buffer): Buffer | undefined {
   // `increment` stores decimal digits, whatever the serializer.
   if (codec.serializer === structuredSerializer)
     return Number.isSafeInteger(value) ? Buffer.from(`${value}`) : undefined;
   // A list of bytes takes up to three times the space of their base64.
   if (codec.serializer !== jsonSerializer || usual.length > valueSizeBytesMax / 8) return undefined;
-  return codec.encode(value, !host.isBelowLevel10).bytes;
+  return encodeWithByteLists(value);
 }
 
 /** See `Cache.pull`. */

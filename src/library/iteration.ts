@@ -21,9 +21,7 @@ import { scanTuple } from "../engine/results/tuples.ts";
 import { cursorEnd } from "../storage/key-index.ts";
 import { Span } from "../storage/span.ts";
 import { keySpan } from "./encoding/keys.ts";
-import { find } from "./entries.ts";
 import { type CallOptions, callOptionNames } from "./options/calls.ts";
-import { isLock, mayBeLock } from "./requests/reserved-keys.ts";
 import type { Scope } from "./requests/scope.ts";
 
 export interface IterationOptions extends CallOptions {
@@ -112,7 +110,6 @@ async function scanPage(
   call: CallOptions,
 ): Promise<Page> {
   const { partition } = from;
-  const { hasLevel10 } = scope.host;
   const scan = { ...scanOf(0, from.cursor, pageEntries, pattern), flags: hidesLocks };
   const pageOf = ([page]: readonly [ResultOf<"scan">]): Page => {
     const { cursor, keys: found } = scanTuple.decode(succeeded(page));
@@ -120,12 +117,7 @@ async function scanPage(
     const names = found.filter((key) => key.length > 0 && isUtf8(key.buffer)).map(({ text }) => text);
     return { partition, cursor, keys: names.filter((name) => scope.sessionPrefixOf(name) === undefined) };
   };
-  const page = await scope.execute(atomicBatchOf([scan], partition), pageOf, call);
-  if (hasLevel10) return page;
-  const areLocks = await Promise.all(
-    page.keys.map(async (key) => mayBeLock(key) && isLock(await find(scope, Buffer.from(key), call))),
-  );
-  return { ...page, keys: page.keys.filter((_, i) => !areLocks[i]) };
+  return await scope.execute(atomicBatchOf([scan], partition), pageOf, call);
 }
 
 /** Reads the values of the first keys that fit in `sizeBytes`. A removed key's value is undefined. */

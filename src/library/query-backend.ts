@@ -1,6 +1,7 @@
 /** The internal operations that a cache provides to `ringcache/postgres`. */
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
+import { oldestPeer } from "../config/release.ts";
 import { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import { Codec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
@@ -28,12 +29,9 @@ export interface QueryBackend<Cursors> {
   signalKeyOf(name: string, endsWithResults: boolean): SignalKey;
 }
 
-/** That of release 0.9.0. */
-const callerLevelMin = 9;
-
-/** `level` is the feature level of the calling copy of `ringcache/postgres`. An older one would miss invalidations. */
+/** `level` is the feature level of the calling copy of `ringcache/postgres`. */
 export function requireCurrentCaller(level = 0): void {
-  if (level < callerLevelMin)
+  if (level < oldestPeer.level)
     throw new RingcacheError(
       "OPTION_INVALID",
       "ringcache/postgres is from an earlier release than this cache: see `npm ls ringcache`",

@@ -65,20 +65,12 @@ export async function rateLimit(
   subject: string,
   options: RateLimitOptions,
 ): Promise<RateLimit> {
-  const given = limitOf(scope, subject, options, "rateLimit");
-  const { key, windowMs, limit, cost, tolerance } = "key" in given ? given : await given;
-  const { handle, hasLevel10 } = scope.host;
-  if (!hasLevel10 && cost !== 1)
-    throw new RingcacheError(
-      "UPGRADE_INCOMPLETE",
-      "a rate limit's cost needs feature level 10: run `ringcache upgrade --finish`",
-    );
-  const rule = { limit, tolerance, cost: hasLevel10 ? cost : undefined };
-  const counting = countCall(scope, key, windowMs, rule, options);
+  const { key, windowMs, limit, cost, tolerance } = limitOf(subject, options, "rateLimit");
+  const counting = countCall(scope, key, windowMs, { limit, tolerance, cost }, options);
   const { sum, isDenied, resetAt } = "sum" in counting ? counting : await counting;
   const count = sumOf(subject, sum);
   const allowed = !isDenied && count <= limit;
-  handle.namespaces.limit(options.name ?? "").add(allowed);
+  scope.host.handle.namespaces.limit(options.name ?? "").add(allowed);
   return { allowed, remaining: Math.max(limit - count, 0), resetAt };
 }
 
@@ -88,7 +80,7 @@ export async function peekRateLimit(
   subject: string,
   options: RateLimitOptions,
 ): Promise<RateLimit> {
-  const { key, windowMs, limit, cost } = await limitOf(scope, subject, options, "peekRateLimit");
+  const { key, windowMs, limit, cost } = limitOf(subject, options, "peekRateLimit");
   const { counters, runtime } = scope.host;
   const unsent = counters.find(scope.prefix + key)?.unsentAt(runtime) ?? 0;
   const { calls = 0, ttlMs = windowMs } = (await readCount(scope, key, options)) ?? {};
@@ -106,18 +98,12 @@ export async function resetRateLimit(
   subject: string,
   options: RateLimitOptions,
 ): Promise<void> {
-  const given = limitOf(scope, subject, options, "resetRateLimit");
-  const { key } = "key" in given ? given : await given;
+  const { key } = limitOf(subject, options, "resetRateLimit");
   await scope.execute(scope.deletion(key), () => {}, options);
 }
 
-/** Waits for the join, because keys and operations depend on the feature level. Throws OPTION_INVALID. */
-function limitOf(
-  scope: Scope<unknown>,
-  subject: string,
-  options: RateLimitOptions,
-  method: string,
-): Limit | Promise<Limit> {
+/** Throws OPTION_INVALID. */
+function limitOf(subject: string, options: RateLimitOptions, method: string): Limit {
   requireOptions(options, rateLimitNames, method, '{ limit: 100, window: "1m" }');
   const { name, limit, window, cost = 1, tolerance = 0 } = options;
   if (limit !== Infinity) requireCount(limit, "limit");
@@ -126,14 +112,8 @@ function limitOf(
   requireTolerance(tolerance);
   requireKey(subject);
   const namespace = counterNamespaceOf(windowMs, name);
-  const withKey = (): Limit => {
-    const key =
-      name === undefined && scope.host.hasLevel10
-        ? `${namespace};${limit}:${subject}`
-        : `${namespace}:${subject}`;
-    return { key, windowMs, limit, cost, tolerance };
-  };
-  return scope.host.handle.joining === undefined ? withKey() : scope.joined(options).then(withKey);
+  const key = name === undefined ? `${namespace};${limit}:${subject}` : `${namespace}:${subject}`;
+  return { key, windowMs, limit, cost, tolerance };
 }
 
 /** Counts a call in the counter `key`, synchronously if that needs no message. */

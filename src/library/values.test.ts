@@ -64,7 +64,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     },
   );
 
-  test("compareAndSet matches large bytes that were stored during an upgrade", async () => {
+  test("compareAndSet matches large bytes that were stored below feature level 10", async () => {
     const [image, next] = [Buffer.alloc(2_000, 7), Buffer.alloc(2_000, 8)];
     await member.namespace("images", { serializer: "bytes" }).set("logo", encodeWithByteLists(image));
     const images = member.namespace("images");

@@ -66,8 +66,6 @@ interface SampleRequest {
   readonly usage?: boolean;
   /** Asks for the query caches' warnings, and with `usage` for all their figures. */
   readonly queries?: boolean;
-  /** Without it, a node of 0.9.0 leaves the avoided time and the costs out of those figures. */
-  readonly costs?: boolean;
   /** Asks for the current warnings. */
   readonly standing?: boolean;
 }
@@ -177,7 +175,6 @@ export class ClusterView {
       history: false,
       usage: true,
       queries: true,
-      costs: true,
     };
     this.#summing ??= poll<SampleAnswer>(ring, { method: sampleMethod, payload }, nodesOf(ring)).then(
       (answers) => {

@@ -6,12 +6,11 @@ test("a hit ratio is rounded to neither 0 nor 1", () => {
   expect([...ratios, hitRatio(0, 0)]).toEqual([0, 0.000_1, 0.5, 0.999_9, 1, null]);
 });
 
-test("the history of the cluster's hit ratio weights processes of different ages, and omits those without weights", () => {
+test("the history of the cluster's hit ratio weights processes of different ages", () => {
   expect(
     clusterHitRatios([
       { hit_ratio: [null, 1, 1], reads_per_second: [0, 5, 19] },
       { hit_ratio: [0], reads_per_second: [1] },
-      { hit_ratio: [0.5, 0.5, 0.5] },
     ]),
   ).toEqual([null, 1, 0.95]);
 });

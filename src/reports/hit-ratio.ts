@@ -14,7 +14,7 @@ export function hitRatio(hits: number, reads: number): number | null {
 
 export function clusterHitRatio(samples: readonly Pick<NodeSample, Fields>[]): number | null {
   let [hits, reads] = [0, 0];
-  for (const { hit_ratio: ratio, reads_per_second: weight = 0 } of samples) {
+  for (const { hit_ratio: ratio, reads_per_second: weight } of samples) {
     hits += (ratio ?? 0) * weight;
     reads += weight;
   }
@@ -28,7 +28,7 @@ export function clusterHitRatios(histories: readonly Pick<SampleHistory, Fields>
     clusterHitRatio(
       histories.map(({ hit_ratio, reads_per_second }) => ({
         hit_ratio: hit_ratio.at(i - length) ?? null,
-        reads_per_second: reads_per_second?.at(i - length) ?? 0,
+        reads_per_second: reads_per_second.at(i - length) ?? 0,
       })),
     ),
   );

@@ -13,8 +13,8 @@ export interface NodeSample {
   readonly executed_per_second: number | null;
   /** Failed operations of its clients. */
   readonly errors_per_second: number | null;
-  /** Reads that it served as an owner, as a replica or from its near cache. Absent from a node of 0.9.0. */
-  readonly reads_per_second?: number;
+  /** Reads that it served as an owner, as a replica or from its near cache. */
+  readonly reads_per_second: number;
   /** The hit ratio of those reads, from 0 to 1. Null if there were none. */
   readonly hit_ratio: number | null;
   /** The latency of its clients' operations, from request to reply. Null if there were none. */
@@ -99,7 +99,7 @@ export interface SampleHistory {
   /** When the last sample was taken. */
   readonly end_ms: number;
   readonly operations_per_second: readonly (number | null)[];
-  readonly reads_per_second?: readonly (number | null)[];
+  readonly reads_per_second: readonly (number | null)[];
   readonly hit_ratio: readonly (number | null)[];
   readonly latency_p50_seconds: readonly (number | null)[];
   readonly latency_p99_seconds: readonly (number | null)[];

@@ -11,7 +11,7 @@ import type { Member } from "./partition-map/partition-map.ts";
 import { put, readRecords } from "./recovery/stored-cluster.ts";
 
 const config = { node: "new", heartbeatMs: 1_000, leaseMs: 3_000 };
-const old: About = { release: "0.8.0", protocols: [2, 4], level: 8 };
+const old: About = { release: "0.9.0", protocols: [2, 4], level: 9 };
 
 let runtime: ManualRuntime;
 let gate: LevelGateOptions;
@@ -51,7 +51,7 @@ test("an outdated level rises at once if the only older members are dead", async
   await renew(member("a", thisRelease));
   await renew(member("b", old), { dead: true });
   await raiseOutdatedLevel(gate);
-  expect(await state()).toEqual({ level: 9, living: ["a"] });
+  expect(await state()).toEqual({ level: 10, living: ["a"] });
 });
 
 test("silent older nodes are marked dead after the longest of their leases, and then the level rises", async () => {
@@ -64,7 +64,7 @@ test("silent older nodes are marked dead after the longest of their leases, and 
   expect(await state()).toEqual({ level: 3, living: ["a", "b", "job"] });
   await runtime.advance(2_000);
   await raised;
-  expect(await state()).toEqual({ level: 9, living: [] });
+  expect(await state()).toEqual({ level: 10, living: [] });
 });
 
 test.each([{}, { role: "client" }])(
@@ -79,7 +79,7 @@ test.each([{}, { role: "client" }])(
     await runtime.advance(5_000);
     expect(await outcome).toMatchObject({
       code: "RELEASE_REFUSED",
-      message: expect.stringContaining("running runs ringcache 0.8.0"),
+      message: expect.stringContaining("running runs ringcache 0.9.0"),
     });
     expect(await state()).toEqual({ level: 3, living: ["crashed", "running"] });
   },

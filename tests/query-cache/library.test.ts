@@ -62,7 +62,7 @@ test("invalid arguments get a clear error, even for a key that is cached", async
   ] as const)
     expect(() => open(wrong as never)).toThrow(message);
   expect(() => queryCache(Promise.resolve() as never, { url: "", tables })).toThrow(
-    "needs a cache of release 0.9.0 or later, not a Promise",
+    "needs a cache of release 0.10.0 or later, not a Promise",
   );
 });
 

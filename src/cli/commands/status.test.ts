@@ -56,6 +56,7 @@ const sample: NodeSample = {
   operations_per_second: 12_345,
   executed_per_second: 12_345,
   errors_per_second: 0,
+  reads_per_second: 10_000,
   hit_ratio: 0.983,
   latency_p50_seconds: 0.000_2,
   latency_p99_seconds: 0.001_24,

@@ -11,10 +11,7 @@ import { requireBucketName } from "../names.ts";
 import { removeQuietly, systemCodeOf } from "./files.ts";
 
 const listenRetryMs = 250;
-/**
- * The size of `sun_path`. A node of 0.9.0 may run on Node 20, which pads abstract socket names to this length,
- * so only a full-length name reaches it.
- */
+/** The size of `sun_path`. Abstract socket names are padded to it, and all releases must agree on the name. */
 const abstractNameLength = 108;
 
 interface Probe {

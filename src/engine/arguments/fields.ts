@@ -140,7 +140,7 @@ export const operationFields = {
     name: "value",
     /** Empty. Its presence tells watchers of a clear even if the partition is empty. */
     isReported: "value?",
-    /** One byte, a `ClearRule`. Below feature level 10, the owner ignores it. */
+    /** One byte, a `ClearRule`. */
     rule: "value?",
   },
   invalidateTags: { flags, tags: "value[]" },
@@ -162,7 +162,7 @@ export const operationFields = {
     upTo: "number",
     count: "number",
     name: "value",
-    /** Limits the claim to entries that haven't failed, and became unsaved by this write time. Needs feature level 10. */
+    /** Limits the claim to entries that haven't failed, and became unsaved by this write time. */
     untilUs: "number?",
   },
   markSaved: { ...version, expiry: "number" },

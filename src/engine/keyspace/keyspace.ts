@@ -67,12 +67,10 @@ export interface KeyspaceHost {
   hasUnsavedRoom?(partition: number, sizeBytes: number): boolean;
   /** Whether unsaved entries have filled half of their share on this node. */
   isUnsavedFilling?(): boolean;
-  /** The write time of an unsaved entry, which exceeds `afterUs`: see `WriteClock`. 0 below feature level 10. */
+  /** The write time of an unsaved entry, which exceeds `afterUs`: see `WriteClock`. */
   nextWriteUs?(afterUs: number): number;
   /** Whether the whole cluster is stopping, or may yield to another. */
   mayLoseEntries?(): boolean;
-  /** See `config/release.ts`. Default: true. */
-  hasLevel10?(): boolean;
 }
 
 /** Shared, so it must stay empty: a request's first effect replaces it with a new array. */

@@ -155,9 +155,9 @@ export const Code = {
   markFailed: 140,
   forgetSaved: 141,
   addUnsaved: 142,
-  /** Stores a record of a backup with all its metadata. Needs feature level 10 if it is sent to another node. */
+  /** Stores a record of a backup with all its metadata. */
   putRecord: 143,
-  /** Like `countCalls`, but a call that exceeds the limit isn't counted. Needs feature level 10. */
+  /** Like `countCalls`, but a call that exceeds the limit isn't counted. */
   countAllowed: 144,
   /** See `engine/operations/types/staging.ts`. */
   stage: 254,
@@ -313,13 +313,13 @@ export function ofKey<C extends PlainCode>(code: C, key: Uint8Array): OperationO
   return { code, keys: [keyOf(key)], values: noSpans, numbers: noNumbers, flags: 0 };
 }
 
-/** The flag of `get` with which an entry that has a schema version is missing. 0.9.0 ignores it. */
+/** The flag of `get` with which an entry that has a schema version is missing. */
 export const onlyUnversioned = 1;
 
-/** The flag of `get`, `find` and `nearFind` with which a miss isn't counted, because a load will count it. 0.9.0 ignores it. */
+/** The flag of `get`, `find` and `nearFind` with which a miss isn't counted, because a load will count it. */
 export const beforeLoad = 8;
 
-/** The flag of `scan` that leaves out locks. 0.9.0 ignores it. */
+/** The flag of `scan` that leaves out locks. */
 export const hidesLocks = 1;
 
 export function getOf(key: Key, flags = 0): OperationOf<"get"> {

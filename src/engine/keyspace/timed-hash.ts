@@ -128,7 +128,6 @@ export function withKeyExpiry(value: Span, keyExpiresAtMs: number, nowMs: number
 export interface TimedSpace {
   readonly store: PartitionStore;
   readonly fieldIndexes: FieldIndexes;
-  readonly host: { hasLevel10?(): boolean } | undefined;
   readonly nowMs: number;
   readonly version: number;
   patchEach(key: Key, patches: readonly Patch[], endsAtMs?: number): void;
@@ -188,8 +187,6 @@ export class TimedEntry {
   /** Whether to change these fields by {@link patch}, rather than by storing the whole hash. `values` will be stored in them. */
   mayPatch(names: readonly Span[], values: readonly Span[] = []): boolean {
     const addedBytes = values.reduce((sum, { length }) => sum + fieldHeaderBytes + length, 0);
-    // Below level 10, an owner's DUMP would include the removed fields, and RESTORE refuses a repeated name.
-    if (this.#keyspace.host?.hasLevel10?.() === false) return false;
     if (!this.#isFew(names.length) || this.sizeBytes + addedBytes > storedBytesMax) return false;
     this.#known = this.#indexWithRoom(names.length);
     return 4 * this.#known.totalsAt(this.#keyspace.nowMs).deadBytes <= this.sizeBytes;

@@ -212,7 +212,7 @@ export interface ClaimedPage {
 export interface ClaimTerms {
   /** Includes the entries that other processes have claimed, because those processes may never finish. */
   readonly isForced?: boolean;
-  /** Excludes the entries that have failed, or have become unsaved after this write time. Needs feature level 10. */
+  /** Excludes the entries that have failed, or have become unsaved after this write time. */
   readonly untilUs?: number | undefined;
 }
 
@@ -290,7 +290,7 @@ function isClaimed({ claimedAtMs, claimedUntilMs }: Listing, nowMs: number): boo
 export function claimedPageOf(result: ClaimTuple, partition: number): ClaimedPage {
   const { ownershipEpoch, after, upTo, skipped, entries: claimed } = claimTuple.decode(result);
   const entries = claimed.map((one) => {
-    const { key, tokenEpoch, hasFailed, found: entry, firstUs = 0 } = claimedTuple.decode(one);
+    const { key, tokenEpoch, hasFailed, found: entry, firstUs } = claimedTuple.decode(one);
     const found = copyOfFound(foundOf(entry)!);
     const write = { ...found, version: { tokenEpoch, lsn: found.version.lsn } };
     return { key: Buffer.from(key.buffer), partition, write, hasFailed: hasFailed === 1, firstUs };

@@ -72,7 +72,7 @@ export const invalidate: Execute<"invalidate"> = (keyspace, request) => {
   if (keyspace.changes > 0) return followsWrite;
   const { isWatched, loads, store } = keyspace;
   if (loads.isEmpty && !mayMatch(store, isWatched, request)) return 0;
-  const rule = keyspace.host?.hasLevel10?.() === false ? undefined : values[At.invalidate.rule]?.buffer[0];
+  const rule = values[At.invalidate.rule]?.buffer[0];
   if (flags === Invalidation.clearCached || rule !== undefined) return clearCached(keyspace, name, rule);
   const isNamespace = flags === Invalidation.clear && name.length > 0;
   // An overflow would clear every database.

@@ -22,7 +22,7 @@ import { findResultOf, put, type Version } from "./types/entries.ts";
 import { loadResultOf, noToken, Status } from "./types/load-completion.ts";
 import type { Execute } from "./types/strings.ts";
 
-/** In place of a ticket, lets a write overtake another caller's turn unless that turn is exclusive. Needs feature level 10. */
+/** In place of a ticket, lets a write overtake another caller's turn unless that turn is exclusive. */
 export const overtaking = -1;
 
 export interface TurnTerms {

@@ -200,12 +200,12 @@ interface ClaimedFields {
   /** The entry's last save has failed. */
   readonly hasFailed: number;
   readonly found: FindTuple;
-  /** See `Listing.firstUs`. 0.9.0 doesn't send it. */
-  readonly firstUs?: number | undefined;
+  /** See `Listing.firstUs`. */
+  readonly firstUs: number;
 }
 export type ClaimedTuple = Tuple<ClaimedFields>;
 export const claimedTuple = tupleCodec<ClaimedFields>()(
-  (f) => trimmed([f.key, f.tokenEpoch, f.hasFailed, f.found, f.firstUs]),
+  (f) => [f.key, f.tokenEpoch, f.hasFailed, f.found, f.firstUs],
   ([key, tokenEpoch, hasFailed, found, firstUs]) => ({ key, tokenEpoch, hasFailed, found, firstUs }),
 );
 

@@ -207,7 +207,7 @@ export class Saver<V> implements Flushable {
   async #saveDue(): Promise<void> {
     const { host, rules } = this.#scope;
     // A later write may reference one in a partition that this pass doesn't cover.
-    const untilUs = (host.hasLevel10 && !this.#coversAll && host.unsaved.latestWriteUs) || undefined;
+    const untilUs = (!this.#coversAll && host.unsaved.latestWriteUs) || undefined;
     const partitions = this.#coversAll ? allPartitionsOf(this.#scope) : [...this.#due];
     [this.#nextDue, this.#coversAll] = [undefined, false];
     if (partitions.length === 0 || host.isClosing) return;

@@ -15,7 +15,6 @@ import {
   bytesSerializer,
   decodeError,
   decoderOf,
-  encodeWithByteLists,
   isBuiltIn,
   jsonSerializer,
   type Serializer,
@@ -79,8 +78,6 @@ export class Codec<V> {
   readonly #isCustom: boolean;
   /** Whether the serializer's result is copied, because the application may reuse the buffer before it is sent. */
   readonly #copiesBytes: boolean;
-  /** The cluster whose nodes must be able to read the values. */
-  cluster: { readonly isBelowLevel10: boolean } | undefined;
 
   /** Throws OPTION_INVALID. */
   constructor(options: CodecOptions<V>) {
@@ -96,9 +93,8 @@ export class Codec<V> {
   }
 
   /** Throws VALUE_TOO_LARGE, and the serializer's errors. */
-  encode(value: V, isBelowLevel10 = this.cluster?.isBelowLevel10): Encoded {
-    const listsBytes = isBelowLevel10 && this.serializer === jsonSerializer;
-    const given: unknown = listsBytes ? encodeWithByteLists(value) : this.serializer.encode(value);
+  encode(value: V): Encoded {
+    const given: unknown = this.serializer.encode(value);
     if (!(given instanceof Uint8Array)) {
       throw new RingcacheError(
         "FIELD_INVALID",

@@ -22,7 +22,7 @@ export const jsonSerializer: Serializer<unknown> = {
     bytes[0] === structuredMark ? decodeStructured(bytes) : parseTyped(bytes.toString("utf8")),
 };
 
-/** Like {@link jsonSerializer}, but without base64, which nodes below feature level 10 would take for the bytes. */
+/** Like {@link jsonSerializer}, but without base64, as values were stored below feature level 10. */
 export function encodeWithByteLists(value: unknown): Buffer {
   return jsonBytesOf(value, (given) => stringifyTyped(given, true));
 }

@@ -175,9 +175,7 @@ export class SharedLoads {
 
   /** Reports the factory's failure to the owner. For `backoffMs`, see {@link Abandonment}. */
   fail(key: Buffer, token: Token, backoffMs: number, basis: Basis): Promise<boolean> {
-    // A waiter of 0.9.0 would throw an error without its cause. After `declined`, it asks for the token instead.
-    const outcome = this.#host.hasLevel10 ? "failed" : "declined";
-    return this.abandon(key, token, { outcome, backoffMs, basis });
+    return this.abandon(key, token, { outcome: "failed", backoffMs, basis });
   }
 
   /** Resolves with true if the owner confirms that the load overlaps no removal. */

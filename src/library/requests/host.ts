@@ -3,7 +3,6 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { inNeutralContext } from "../../base/neutral-context.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
-import { hasLevel10 } from "../../config/release.ts";
 import { Removal } from "../../node/routing/removal.ts";
 import { type ExitHandler, onProcessExit } from "../../process/process-exit.ts";
 import { ShutdownSignals } from "../../process/shutdown-signals.ts";
@@ -47,7 +46,6 @@ export class Host {
   }>();
   /** Requests that wait for their compression or for the check against locks, by key as Latin-1. See `Scope.store`. */
   readonly #compressing = new Map<string, Promise<void>>();
-  #hasLevel10 = false;
   #signals: ShutdownSignals | undefined;
   #unfollowExit: (() => void) | undefined;
   #onClosed!: () => void;
@@ -124,17 +122,6 @@ export class Host {
     } finally {
       removal.end();
     }
-  }
-
-  /** False before the join. */
-  get hasLevel10(): boolean {
-    this.#hasLevel10 ||= this.handle.joining === undefined && hasLevel10(this.handle.facts.featureLevel);
-    return this.#hasLevel10;
-  }
-
-  /** False before the join, when the level is unknown. */
-  get isBelowLevel10(): boolean {
-    return !this.hasLevel10 && this.handle.joining === undefined;
   }
 
   get isCompressing(): boolean {

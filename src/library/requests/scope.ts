@@ -95,7 +95,6 @@ export class Scope<V> {
     this.host = host;
     this.prefix = prefix;
     this.codec = codec;
-    codec.cluster = host;
     this.defaults = defaults;
     this.policy = policy;
     this.#sender = policy.failFast === true ? sendFailingFast : send;

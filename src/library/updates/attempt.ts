@@ -279,7 +279,7 @@ export class Attempt<V> {
   #turnOfWrite(): number | undefined {
     const { isSlow, callbackKind } = this.calls[0]!;
     if (!isSlow || (this.ticket !== 0 && callbackKind !== "overdue")) return this.ticket;
-    return this.#scope.host.hasLevel10 ? overtaking : undefined;
+    return overtaking;
   }
 
   /** Resolves with whether the entry still has the version that was read. */

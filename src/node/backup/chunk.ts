@@ -24,8 +24,6 @@ export interface ExportBegin {
   readonly partitions: number;
   /** The partition's clock, by which its entries expire: milliseconds since 1970. */
   readonly nowMs: number;
-  /** Only the `restore` command of 0.9.0 reads it. */
-  readonly featureLevel: number;
 }
 
 export interface ExportEnd {

@@ -55,9 +55,9 @@ export class Exports {
     if (this.#active.size >= exportsMax) return failed(`its owner is already running ${exportsMax} exports`);
     const begun = this.#runtime.randomBytes(idBytes).toString("hex");
     this.#active.set(begun, { read: new PartitionExport(owned), timer: this.#startIdleTimer(begun) });
-    const { config, featureLevel, map } = this.#ring;
+    const { config, map } = this.#ring;
     const nowMs = this.#runtime.wallMs() + owned.data.clockOffsetMs;
-    const begin = { platform: config.platform, partitions: map.assignments.length, nowMs, featureLevel };
+    const begin = { platform: config.platform, partitions: map.assignments.length, nowMs };
     return { ...(await this.#continueExport(begun)), begin };
   }
 

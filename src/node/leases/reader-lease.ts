@@ -4,7 +4,6 @@
  */
 import { EventEmitter } from "node:events";
 import { type Runtime, untilNext, wakeEveryMs } from "../../base/runtime.ts";
-import { hasLevel10 } from "../../config/release.ts";
 import {
   aboutOf,
   isLarge,
@@ -67,11 +66,6 @@ export class ReaderLease extends EventEmitter<LeaseEvents> {
     });
   }
 
-  /** An owner of an earlier release couldn't end this lease. */
-  get isAvailable(): boolean {
-    return hasLevel10(this.#ring.featureLevel);
-  }
-
   /** The delay until those that use the lease must call {@link keep} again. */
   get untilRenewalMs(): number {
     return untilNext(this.#runtime, this.#everyMs, renewalOffsetMs);
@@ -112,7 +106,7 @@ export class ReaderLease extends EventEmitter<LeaseEvents> {
   /** Resolves with the first grant, or when all sponsors have failed. */
   async #renew(): Promise<void> {
     this.#askedAtMs = this.#runtime.monotonicMs();
-    if (this.#mustChoose && this.isAvailable) this.#choose();
+    if (this.#mustChoose) this.#choose();
     const sponsors = this.#ring.isLeased ? this.#chosen : [];
     try {
       await Promise.any(sponsors.map((sponsor) => (sponsor.renewal ??= this.#renewAt(sponsor))));

@@ -1,15 +1,8 @@
 /** Makes a reader stop using something, even if it doesn't answer: its sponsors deliver a note with its next lease. */
 import { type Runtime, sleep } from "../../base/runtime.ts";
-import { hasLevel10 } from "../../config/release.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import { hasNoAddress } from "../../peers/return-calls.ts";
-import {
-  aboutOf,
-  isListedAlive,
-  livingMembers,
-  type Member,
-  type PartitionMap,
-} from "../../ring/partition-map/partition-map.ts";
+import { isListedAlive, livingMembers, type Member } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { driftFactor, leaseExpiryMs, noteAfterMs } from "../protocol/leases.ts";
@@ -18,8 +11,6 @@ import type { Sponsor } from "./sponsor.ts";
 
 const callTimeoutMs = 1_000;
 const retryMs = 100;
-/** 0.9.0 reads this as a refused lease, or as an acknowledgement. An error would fail its handovers. */
-const refusal = Buffer.alloc(2);
 
 /** A message that a reader has neither acknowledged nor outlived. */
 interface Wait {
@@ -33,21 +24,12 @@ export class Revocations {
   readonly #sponsor: Sponsor;
   readonly #waits = new Set<Wait>();
   #departed: ReadonlySet<string> = new Set();
-  /** When the leases end that members of 0.9.0 grant as owners. Infinite while the last known map has such a member. */
-  #oldLeasesEndAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(ring: Ring, runtime: Runtime, sponsor: Sponsor) {
     this.#ring = ring;
     this.#runtime = runtime;
     this.#sponsor = sponsor;
-    for (const kind of [PeerKind.oldNear, PeerKind.oldReadLease])
-      ring.peers.handle(kind, (request) => request.reply(refusal));
-    ring.on("map", (map) => {
-      this.#oldLeasesEndAtMs = hasOldMember(map)
-        ? Number.POSITIVE_INFINITY
-        : Math.min(this.#oldLeasesEndAtMs, runtime.monotonicMs() + leaseExpiryMs);
-      this.#review();
-    });
+    ring.on("map", () => this.#review());
     ring.on("clients", () => this.#review());
   }
 
@@ -56,13 +38,6 @@ export class Revocations {
     return hasNoAddress(reader)
       ? this.#departed.has(reader.incarnation)
       : !isListedAlive(this.#ring.map, reader);
-  }
-
-  /** Resolves when the leases have ended that an owner of 0.9.0 may have granted. Undefined if there can be none. */
-  oldLeases(): Promise<void> | undefined {
-    return this.#runtime.monotonicMs() < this.#oldLeasesEndAtMs
-      ? sleep(this.#runtime, leaseExpiryMs)
-      : undefined;
   }
 
   /** Resolves when no lease from these sponsors lacks the note, or `isWanted` has become false. */
@@ -87,7 +62,6 @@ export class Revocations {
    */
   revoke(reader: PeerAddress, partitions: readonly number[], message: Buffer): Promise<void> {
     const [ring, runtime] = [this.#ring, this.#runtime];
-    if (!hasLevel10(ring.featureLevel)) return Promise.resolve();
     return new Promise((resolve) => {
       const isWanted = (): boolean => this.#waits.has(wait);
       const timer = runtime.after(noteAfterMs, () => {
@@ -136,8 +110,4 @@ export class Revocations {
     this.#departed = this.#ring.departed();
     for (const wait of this.#waits) if (this.hasDeparted(wait.reader)) wait.end();
   }
-}
-
-function hasOldMember({ members }: PartitionMap): boolean {
-  return members.some((member) => !hasLevel10(aboutOf(member).level));
 }

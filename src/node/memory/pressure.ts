@@ -48,8 +48,7 @@ const exemptNoticeEveryMs = 200;
 const requestBytes = 7;
 /**
  * Flags in a request's first byte that say which of the sender's resources is full. The bytes to evict follow or, with
- * `counters`, the bytes of counters that each partition may keep. With `ofLoaded`, which 0.9.0 ignores, only loaded values
- * may be evicted.
+ * `counters`, the bytes of counters that each partition may keep. With `ofLoaded`, only loaded values may be evicted.
  */
 const Full = { memory: 1, disk: 2, exempt: 4, counters: 8, unsaved: 16, ofLoaded: 32 } as const;
 

@@ -138,7 +138,7 @@ export class NearReader extends EventEmitter<NearEvents> implements LocalReader 
       return this.#own;
     }
     const member = memberOf(ring.map, owner);
-    if (member?.dead !== "" || !lease.isAvailable) return undefined;
+    if (member?.dead !== "") return undefined;
     let source = this.#sources.get(member.incarnation);
     if (source === undefined || source.isOver) {
       lease.keep();

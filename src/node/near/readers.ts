@@ -114,12 +114,12 @@ export class Readers extends EventEmitter<ReadersEvents> {
    * answer one. That takes one lease if a single node is silent.
    */
   async begin(partition: number): Promise<void> {
-    const { local, revocations, ring } = this.#options;
+    const { local, ring } = this.#options;
     local?.dropPartitions([partition]);
     // Any member may have been a replica until a moment ago.
     const members = livingMembers(ring.map).filter(({ id }) => id !== ring.nodeId);
     const revoked = [...members, ...this.introductions.known()].map((one) => this.revoke(one, partition));
-    await Promise.all([...revoked, revocations.oldLeases()]);
+    await Promise.all(revoked);
   }
 
   /** Resolves when the node answers no reads of the partition. All partitions of a tick share one message. */

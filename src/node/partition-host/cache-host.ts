@@ -7,7 +7,6 @@ import { EventEmitter } from "node:events";
 import { RingcacheError } from "../../base/errors.ts";
 import { spareMemoryBytes } from "../../base/machine.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { hasLevel10 } from "../../config/release.ts";
 import type { ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
 import { unrestorableTagBytes } from "../../engine/keyspace/reserved-tags.ts";
@@ -179,10 +178,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
         this.#pressure.hasUnsavedRoom(partitions.get(partition), sizeBytes),
       isUnsavedFilling: () => this.#pressure.isUnsavedFilling,
       nextWriteUs: (afterUs) =>
-        hasLevel10(ring.featureLevel)
-          ? stores.memory.writeClock.next(writeTimeMsOf(ring.map, ring.fastestWallMs), afterUs)
-          : 0,
-      hasLevel10: () => hasLevel10(ring.featureLevel),
+        stores.memory.writeClock.next(writeTimeMsOf(ring.map, ring.fastestWallMs), afterUs),
       mayLoseEntries: () => mayLoseEntries(ring.map),
       isMemoryFull: (owned) => this.#pressure.isFull(owned),
       isDiskFull: (owned) => this.#pressure.isDiskFull(owned),
@@ -528,9 +524,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     if (stream.mayAnswerReads && !revocations.hasDeparted(stream.to)) {
       const pending = new PendingRevocation();
       owned.follow(pending);
-      // A replica of 0.9.0 has ended its lease when it has answered its new owner.
-      const oldLeases = stream.state === "probing" ? revocations.oldLeases() : undefined;
-      void Promise.all([readers.revoke(stream.to, owned.partition), oldLeases]).then(() => {
+      void readers.revoke(stream.to, owned.partition).then(() => {
         owned.unfollow(pending);
         owned.progressed();
       });

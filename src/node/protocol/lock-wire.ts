@@ -49,7 +49,7 @@ export const LockMode = {
 } as const;
 export type LockMode = (typeof LockMode)[keyof typeof LockMode];
 
-/** Added to the {@link LockMode} if the holder only reads, so that other transactions may read too. Needs feature level 10. */
+/** Added to the {@link LockMode} if the holder only reads, so that other transactions may read too. */
 export const sharedFlag = 4;
 
 export function modeOf({ flags }: Operation): LockMode {

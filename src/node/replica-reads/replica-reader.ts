@@ -87,11 +87,6 @@ export class ReplicaReader {
     ring.on("map", () => this.revoke([...this.#readable.keys()].filter((one) => !this.#isListed(one))));
   }
 
-  /** Whether the cluster's replicas answer reads. */
-  get isOn(): boolean {
-    return this.#options.lease.isAvailable;
-  }
-
   /** The partition's replica if it may be read at `nowMs`. Keeps the lease renewed for as long as there are reads. */
   leased(partition: number, nowMs: number): ReadableReplica | undefined {
     const readable = this.#readable.get(partition);
@@ -141,7 +136,7 @@ export class ReplicaReader {
 
   /** Counts as a request for the right, because the next owner assumes that every replica has it. */
   sealed(partition: number): void {
-    if (this.isOn) this.#sealed.add(partition);
+    this.#sealed.add(partition);
   }
 
   /** Keeps a former owner's data readable, because a node that has just joined is the likeliest to be slow. */
@@ -186,8 +181,8 @@ export class ReplicaReader {
   }
 
   #scheduleRefresh(isSoon: boolean): void {
-    const { lease, ring, runtime } = this.#options;
-    if (this.#isClosed || ring.isClient || !lease.isAvailable) return;
+    const { ring, runtime } = this.#options;
+    if (this.#isClosed || ring.isClient) return;
     this.#refresh?.cancel();
     this.#isRefreshSoon = isSoon;
     this.#refresh = runtime.after(untilNext(runtime, isSoon ? wakeEveryMs : refreshEveryMs), () => {

@@ -130,7 +130,7 @@ export interface Begin {
   readonly nowMs: number;
   /** How far the partition's clock is ahead of the owner's wall clock. */
   readonly clockOffsetMs: number;
-  /** That of the owner's `WriteClock`, because evicted entries no longer show it. Only from feature level 10 on. */
+  /** That of the owner's `WriteClock`, because evicted entries no longer show it. */
   readonly latestWriteUs?: number | undefined;
 }
 

@@ -73,7 +73,7 @@ export class HedgedReads {
     const isRead =
       acceptsHit(request) || isReplicaRead(request) || partsOf(request)[0]?.code === Code.nearFind;
     const hasReplicas = (this.#context.ring.map.assignments[partition]?.replicas.length ?? 0) > 0;
-    if (!isRead || request.keys.length !== 1 || !hasReplicas || this.#context.replicas?.isOn !== true)
+    if (!isRead || request.keys.length !== 1 || !hasReplicas || this.#context.replicas === undefined)
       return undefined;
     const hedge = new Hedge(this.#context, operation, nowMs);
     this.#add(hedge, nowMs);

@@ -5,7 +5,6 @@
  */
 import { RingcacheError } from "../../base/errors.ts";
 import { microtask } from "../../base/runtime.ts";
-import { hasLevel10 } from "../../config/release.ts";
 import { atomicBatchCode, Code, type Request } from "../../engine/keyspace/operation.ts";
 import { mayChange } from "../../engine/operations/execute.ts";
 import { type Result, resultSizeBytes } from "../../engine/results/result.ts";
@@ -256,18 +255,13 @@ export class Pipeline {
     const first = this.#queue[this.#head]!;
     const isRequired = first.task !== undefined;
     if (first.isRefused || !(isRequired || this.#isRemote(first.steps[0]!))) return 0;
-    const mayAsk = hasLevel10(this.#router.ring.featureLevel);
     let [count, width, roundTrips] = [0, 0, 0];
     let previous: Step | undefined;
     for (; width < this.#width; count++) {
       const command = this.#queue[this.#head + count];
       if (command === undefined || command.steps.length === 0 || command.error !== undefined) break;
       const isRemote = command.steps.some(this.#isRemote);
-      if (
-        isRemote &&
-        (!mayAsk || command.steps.some((step) => step.slot === allSlots && this.#isRemote(step)))
-      )
-        break;
+      if (isRemote && command.steps.some((step) => step.slot === allSlots && this.#isRemote(step))) break;
       if (isRemote && !isChained(previous, command))
         roundTrips += command.task === undefined ? 1 : roundTripsMin;
       previous = command.task === undefined ? command.steps[0] : undefined;

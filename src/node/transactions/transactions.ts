@@ -1,7 +1,6 @@
 /** Runs work on several partitions in isolation, by two-phase locking of slots: see `docs/contributing/internals/transactions.md`. */
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { hasLevel10 } from "../../config/release.ts";
 import type { AtomicBatch } from "../../engine/keyspace/operation.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Via } from "../../telemetry/metrics/operations.ts";
@@ -86,10 +85,7 @@ export class Transactions implements LockContext {
     const attempts = new Attempts(options.isSpeculative === true);
     let deadlineAtMs = this.runtime.monotonicMs() + requestDeadlineMs;
     for (let count = 1; ; count++) {
-      const locks = new LockSet(
-        this,
-        options.isReadOnly === true && hasLevel10(this.#router.ring.featureLevel),
-      );
+      const locks = new LockSet(this, options.isReadOnly === true);
       const transaction = new Transaction(options, attempts, locks, (request) =>
         this.#router.partitionOf(request),
       );

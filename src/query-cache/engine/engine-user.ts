@@ -1,8 +1,7 @@
 /** One query cache's use of an engine: the internal interface behind `QueryCache`, which `register/` also calls. */
 import { inNeutralContext } from "../../base/neutral-context.ts";
 import { described } from "../../config/options.ts";
-import { thisRelease } from "../../config/release.ts";
-import { backedCacheMethod } from "../../library/backed/backed-cache.ts";
+import { oldestPeer, thisRelease } from "../../config/release.ts";
 import type { Cache } from "../../library/cache.ts";
 import { type QueryBackend, queryBackendMethod } from "../../library/query-backend.ts";
 import { closedError } from "../database.ts";
@@ -10,10 +9,13 @@ import { invalid } from "../tables.ts";
 import type { Settings } from "./parts.ts";
 import { QueryEngine } from "./query-engine.ts";
 
-/** Throws OPTION_INVALID for anything but a cache. One without `backedCacheMethod` is from an older copy of this package. */
+/** Throws OPTION_INVALID for anything but a cache. One without `withLock` is from an older copy of this package. */
 export function backendOf(cache: unknown): QueryBackend<Cache> {
-  if (backedCacheMethod in Object(cache)) return Object(cache)[queryBackendMethod](thisRelease.level);
-  return invalid(`queryCache needs a cache of release 0.9.0 or later, not ${described(cache)}`);
+  const given = Object(cache);
+  if (queryBackendMethod in given && "withLock" in given) return given[queryBackendMethod](thisRelease.level);
+  return invalid(
+    `queryCache needs a cache of release ${oldestPeer.release} or later, not ${described(cache)}`,
+  );
 }
 
 export class EngineUser {

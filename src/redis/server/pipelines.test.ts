@@ -5,7 +5,6 @@ import type { Redis } from "ioredis";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { SlotLocks } from "../../node/partition/slot-locks.ts";
-import { sharedFlag } from "../../node/protocol/lock-wire.ts";
 
 let cluster: MemoryCluster;
 let client: Redis;
@@ -22,21 +21,12 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.close());
 
-test("nothing is reserved and no lock is shared until the cluster has feature level 10", async () => {
-  const level = vi.spyOn(cluster.nodes[0]!.ring, "featureLevel", "get").mockReturnValue(9);
+test("a pipeline across nodes reserves its slots and takes no lock", async () => {
   const [reserve, lock] = [vi.spyOn(SlotLocks.prototype, "reserve"), vi.spyOn(SlotLocks.prototype, "lock")];
   onTestFinished(() => void vi.restoreAllMocks());
-  const run = async (): Promise<void> => {
-    const increments = [...keys, ...keys].map((key) => ["incr", key]);
-    const replies = await client.pipeline([...increments, ["mget", ...keys], ["del", ...keys]]).exec();
-    expect(replies!.map(([error, reply]) => error ?? reply)).toEqual([1, 1, 1, 2, 2, 2, ["2", "2", "2"], 3]);
-  };
-  await run();
-  expect(reserve).not.toHaveBeenCalled();
-  expect(lock.mock.calls.map(([{ flags }]) => flags & sharedFlag)).toEqual(Array(6).fill(0));
-  level.mockRestore();
-  lock.mockClear();
-  await run();
+  const increments = [...keys, ...keys].map((key) => ["incr", key]);
+  const replies = await client.pipeline([...increments, ["mget", ...keys], ["del", ...keys]]).exec();
+  expect(replies!.map(([error, reply]) => error ?? reply)).toEqual([1, 1, 1, 2, 2, 2, ["2", "2", "2"], 3]);
   expect(reserve).toHaveBeenCalled();
   expect(lock).not.toHaveBeenCalled();
 });

@@ -137,5 +137,5 @@ test("a node is incompatible if it lacks the cluster's feature level or shares n
   // The protocols of a dead member don't matter, nor those of one that an old release has left in the map.
   for (const left of [member("a", thisRelease, { dead: "silent" }), member("a")])
     expect(releaseMismatchOf(map([left], 9), member("b", after))).toBe("");
-  expect(releaseMismatchOf(emptyMap(1), member("b"))).toMatch(/^it runs ringcache 0.1.0, .*feature level 9/);
+  expect(releaseMismatchOf(emptyMap(1), member("b"))).toMatch(/^it runs ringcache 0.1.0, .*feature level 10/);
 });

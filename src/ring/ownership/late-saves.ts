@@ -4,8 +4,7 @@
  * nothing, so its failover takes no longer.
  */
 import { type Runtime, sleep } from "../../base/runtime.ts";
-import { hasLevel10 } from "../../config/release.ts";
-import { aboutOf, livingMembers, type PartitionMap } from "../partition-map/partition-map.ts";
+import { livingMembers, type PartitionMap } from "../partition-map/partition-map.ts";
 import type { Handler } from "../rpc/handlers.ts";
 
 const method = "ring.postpone-takeover";
@@ -46,7 +45,7 @@ export class LateSaves {
     const isSaving = (): boolean => ring.state !== "closed" && runtime.monotonicMs() < untilMs;
     const postpone = async (): Promise<void> => {
       for (; isSaving(); await sleep(runtime, repeatMs))
-        for (const { id } of livingMembers(ring.map).filter((member) => hasLevel10(aboutOf(member).level)))
+        for (const { id } of livingMembers(ring.map))
           ring.call(id, method, undefined, postponeMs).catch(() => {});
     };
     void postpone();

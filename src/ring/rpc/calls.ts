@@ -13,14 +13,15 @@ import { OwnerCalls } from "./owner-calls.ts";
 import { PeerKind } from "./peer-kinds.ts";
 import { EncodedReply, type Reply } from "./replies.ts";
 import {
+  asJsonPayload,
   attemptOf,
   decodeAnswer,
   decodeCall,
   encodeCall,
+  hasClone,
   keyEndOf,
   keyTextOf,
   methodUnknownError,
-  withoutClone,
 } from "./rpc.ts";
 import { SlowHandlers } from "./slow-handlers.ts";
 
@@ -86,7 +87,7 @@ export class Calls {
       frame,
       timeoutMs ?? config.requestDeadlineMs,
     );
-    return decodeAnswer(answer, method, node).payload;
+    return decodeAnswer(answer).payload;
   }
 
   async broadcast(
@@ -119,20 +120,23 @@ export class Calls {
 
   #serveKeyed(request: DirectRequest): void {
     const frame = request.payload;
-    const call = decodeCall(frame, keyEndOf(frame));
-    const { method, partition } = call;
+    const keyEnd = keyEndOf(frame);
+    let { method, partition, payload } = decodeCall(frame, keyEnd);
     const isSerial = this.dispatcher.isSerial(method);
-    const attempt = attemptOf(frame);
-    const reply = new EncodedReply(request, isSerial && attempt.readsClones ? "clone" : "json");
-    // `handle()` gets JSON from other nodes, whichever call reaches it.
-    const plain = isSerial ? frame : withoutClone(frame, reply);
-    if (plain === undefined) return;
+    const reply = new EncodedReply(request, isSerial ? "clone" : "json");
+    try {
+      // `handle()` gets JSON from other nodes, whichever call reaches it.
+      if (!isSerial && hasClone(frame, keyEnd)) payload = asJsonPayload(payload);
+    } catch (error) {
+      reply.failed(error as RingcacheError);
+      return;
+    }
     this.dispatcher.submit({
       method,
       partition,
-      payload: (plain === frame ? call : decodeCall(plain, keyEndOf(plain))).payload,
+      payload,
       key: keyTextOf(frame),
-      attempt,
+      attempt: attemptOf(frame),
       from: request.from.id,
       parent: undefined,
       sizeBytes: frame.length,

@@ -6,10 +6,9 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { InFlight } from "../../base/in-flight.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { hasLevel10 } from "../../config/release.ts";
 import type { CallHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { type CallOptions, type Timeout, timeoutMsOf } from "./call-options.ts";
 import { type Dispatcher, waitingBytesMax, waitingCallsMax } from "./dispatcher.ts";
 import { currentExecution, type Execution } from "./handlers.ts";
@@ -25,7 +24,6 @@ import {
   keyEndOf,
   keyTextOf,
   setAttempt,
-  withoutClone,
 } from "./rpc.ts";
 
 /** Delay before the owner is looked up again, after the called node wasn't the owner or was unreachable. */
@@ -186,8 +184,8 @@ export class OwnerCalls {
     else {
       const waitMs = Math.ceil(leftMs - Math.min(replyMsMax, leftMs / 10));
       const depth = call.parent === undefined ? 0 : Math.min(call.parent.depth + 1, depthMax);
-      const attempt = { ownershipEpoch, waitMs, depth, readsClones: true };
-      const sent = new SentCall(call, route, id, () => this.#hold(route, call));
+      const attempt = { ownershipEpoch, waitMs, depth };
+      const sent = new SentCall(call, route, () => this.#hold(route, call));
       route.ownershipEpoch = ownershipEpoch;
       if (id === nodeId) this.#sendLocally(call, sent, attempt, leftMs);
       else this.#sendRemotely(call, sent, owner, attempt, leftMs);
@@ -201,15 +199,8 @@ export class OwnerCalls {
     attempt: Attempt,
     leftMs: number,
   ): void {
-    const { peers } = this.#options.ring;
-    const isCurrent = hasLevel10(aboutOf(owner).level);
-    const frame = isCurrent ? call.frame : withoutClone(call.frame, sent);
-    if (frame === undefined) return;
-    setAttempt(
-      frame,
-      isCurrent ? attempt : { ...attempt, depth: Math.min(attempt.depth, 1), readsClones: false },
-    );
-    peers.call(owner, PeerKind.keyedCall, frame, leftMs, sent);
+    setAttempt(call.frame, attempt);
+    this.#options.ring.peers.call(owner, PeerKind.keyedCall, call.frame, leftMs, sent);
   }
 
   /** A call to one of `handlers` is encoded and timed like a remote one, so that no outcome depends on the key's owner. */
@@ -277,13 +268,11 @@ export class OwnerCalls {
 /** One attempt of a call, which counts as unconfirmed until it has started, ended or come back. */
 class SentCall implements CallHandler, Resolvers {
   readonly #call: PendingOwnerCall;
-  readonly #owner: string;
   readonly #hold: () => void;
   #route: Route | undefined;
 
-  constructor(call: PendingOwnerCall, route: Route, owner: string, hold: () => void) {
+  constructor(call: PendingOwnerCall, route: Route, hold: () => void) {
     this.#call = call;
-    this.#owner = owner;
     this.#hold = hold;
     this.#route = route;
     route.unconfirmed++;
@@ -316,7 +305,7 @@ class SentCall implements CallHandler, Resolvers {
   reply(frame: Buffer): void {
     this.confirm();
     try {
-      const { notOwner, payload } = decodeAnswer(frame, this.#call.request.method, this.#owner);
+      const { notOwner, payload } = decodeAnswer(frame);
       if (notOwner) this.#hold();
       else this.#call.resolve(payload);
     } catch (error) {

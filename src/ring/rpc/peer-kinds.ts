@@ -14,12 +14,9 @@ export const PeerKind = {
   /** A request to a relay, and the request that the relay forwards. */
   relay: 13,
   relayed: 14,
-  /** This and `oldReadLease` are sent only by 0.9.0. */
-  oldNear: 15,
   watch: 16,
   records: 17,
   operations: 21,
-  oldReadLease: 22,
   /** The next two kinds are notices, which get no reply. */
   watermarks: 23,
   readHints: 24,

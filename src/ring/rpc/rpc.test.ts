@@ -58,12 +58,12 @@ test.each([[Buffer.from([0, 255, 10])], [{ a: [1, null, "ü"] }], [""], [0], [nu
   "the payload %o comes back as it was sent",
   async (payload) => {
     const answer = await ask(echo(), encodeCall("echo", payload));
-    expect(decodeAnswer(answer, "echo", "b")).toEqual({ notOwner: false, payload });
+    expect(decodeAnswer(answer)).toEqual({ notOwner: false, payload });
   },
 );
 
 test("a missing payload arrives as undefined, and the handler gets the caller's id", async () => {
-  expect(decodeAnswer(await ask(echo(), encodeCall("echo", undefined)), "echo", "b").payload).toBe("caller");
+  expect(decodeAnswer(await ask(echo(), encodeCall("echo", undefined))).payload).toBe("caller");
 });
 
 test("a handler gets its own copy of a binary payload", async () => {
@@ -87,7 +87,7 @@ test("an unknown method, a throwing handler and an unserializable result are rep
   const codeOf = async (method: string): Promise<unknown> => {
     const frame = await ask(handlers, encodeCall(method, 1));
     try {
-      return decodeAnswer(frame, method, "b");
+      return decodeAnswer(frame);
     } catch (error) {
       return error;
     }
@@ -110,12 +110,12 @@ test("a call to a partition that isn't served here runs nothing", async () => {
   };
   const call = async (partition: number) => {
     const frame = encodeKeyedCall(Buffer.from("key"), "count", 1, partition);
-    setAttempt(frame, { ownershipEpoch: 0, waitMs: 1_000, depth: 0, readsClones: false });
-    return decodeAnswer(await ask(handlers, frame, owns), "count", "b");
+    setAttempt(frame, { ownershipEpoch: 0, waitMs: 1_000, depth: 0 });
+    return decodeAnswer(await ask(handlers, frame, owns));
   };
   expect(await call(8)).toEqual({ notOwner: true, payload: undefined });
   expect(await call(7)).toEqual({ notOwner: false, payload: 1 });
-  expect(decodeAnswer(await ask(handlers, encodeCall("count", 1)), "count", "b").payload).toBe(2);
+  expect(decodeAnswer(await ask(handlers, encodeCall("count", 1))).payload).toBe(2);
   expect(new Set(asked)).toEqual(new Set([8, 7]));
 });
 
@@ -140,7 +140,7 @@ test("an oversized payload or result is rejected before it is copied", async () 
   const handlers = new Handlers();
   handlers.set("large", () => large);
   const answer = await ask(handlers, encodeCall("large", undefined));
-  expect(() => decodeAnswer(answer, "large", "b")).toThrow(/at most/);
+  expect(() => decodeAnswer(answer)).toThrow(/at most/);
   expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(large.length / 2);
   expect(encodeCall("x", large.subarray(1)).length).toBeGreaterThan(rpcPayloadSizeBytesMax);
 });

@@ -1,23 +1,19 @@
 /**
- * Encodes the calls between the members of a ring, and their replies. A payload is raw bytes, JSON or, between nodes of level 10, a
- * structured clone. A call to a key's owner includes the partition, so that a former owner refuses it and the caller retries with
- * the new one.
+ * Encodes the calls between the members of a ring, and their replies. A payload is raw bytes, JSON or a structured clone.
+ * A call to a key's owner includes the partition, so that a former owner refuses it and the caller retries with the new one.
  */
 
 import { isUtf8 } from "node:buffer";
 import { type ErrorCode, messageOf, type Outcome, RingcacheError } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
-import { copyBytes } from "../../storage/span.ts";
 import { deserializeClone, serializeClone } from "./clones.ts";
 
 const Kind = { none: 0, bytes: 1, json: 2, clone: 3 } as const;
-/** Only 0.9.0 sends `methodUnknown` and `handlerFailed`, to a caller whose record it hasn't seen yet. */
+/** Don't reuse a number that is missing here. */
 export const RpcStatus = {
   ok: 0,
-  methodUnknown: 1,
-  handlerFailed: 2,
   notOwner: 3,
-  /** Like `handlerFailed`, with the error's fields. */
+  /** The handler has thrown. The payload has the error's fields. */
   thrown: 4,
   /** The owner has ended the call with an error of its own. */
   failed: 5,
@@ -114,25 +110,19 @@ export function decodeCall(frame: Buffer, at = 0): DecodedCall {
   };
 }
 
-/** The keyed call with its payload as JSON or bytes. Fails the call if it has no such form. */
-export function withoutClone(
-  frame: Buffer,
-  call: { failed(error: RingcacheError): void },
-): Buffer | undefined {
-  const keyEnd = keyEndOf(frame);
-  if (frame[keyEnd] !== Kind.clone) return frame;
-  const { method, partition, payload } = decodeCall(frame, keyEnd);
-  try {
-    const converted = encodeCall(method, payload, partition, keyEnd);
-    copyBytes(frame, 0, keyEnd, converted, 0);
-    return converted;
-  } catch (error) {
-    call.failed(error as RingcacheError);
-    return undefined;
-  }
+/** The payload as it would arrive in the encoding `json`. Throws FIELD_INVALID and VALUE_TOO_LARGE. */
+export function asJsonPayload(payload: unknown): unknown {
+  const frame = frameOf(payload, "json", 0, 1);
+  return decodePayload(frame[0], frame, 1);
+}
+
+/** Whether the payload of the call that begins at `at` is a structured clone. */
+export function hasClone(frame: Buffer, at: number): boolean {
+  return frame[at] === Kind.clone;
 }
 
 export const depthMax = 127;
+/** Always set, because an owner of 0.10.0 answers with JSON otherwise. */
 const readsClonesBit = 128;
 
 /** What one attempt of a keyed call tells the owner. */
@@ -143,12 +133,10 @@ export interface Attempt {
   readonly waitMs: number;
   /** How many running handlers have led to the call, up to {@link depthMax}. A nested call has at least 1. */
   readonly depth: number;
-  /** Whether the result may be a clone. */
-  readonly readsClones: boolean;
 }
 
 /**
- * Format: u8 depth and the bit of `readsClones`, f64 since, f64 wait, u32 key length, key, and a call as in {@link encodeCall}. The first three are
+ * Format: u8 depth and {@link readsClonesBit}, f64 since, f64 wait, u32 key length, key, and a call as in {@link encodeCall}. The first three are
  * written by {@link setAttempt}.
  */
 export function encodeKeyedCall(
@@ -163,17 +151,15 @@ export function encodeKeyedCall(
   return frame;
 }
 
-export function setAttempt(frame: Buffer, { depth, readsClones, ownershipEpoch, waitMs }: Attempt): void {
-  frame.writeUInt8(readsClones ? depth | readsClonesBit : depth, 0);
+export function setAttempt(frame: Buffer, { depth, ownershipEpoch, waitMs }: Attempt): void {
+  frame.writeUInt8(depth | readsClonesBit, 0);
   frame.writeDoubleBE(ownershipEpoch, 1);
   frame.writeDoubleBE(waitMs, 9);
 }
 
 export function attemptOf(frame: Buffer): Attempt {
-  const first = frame.readUInt8(0);
   return {
-    depth: first & depthMax,
-    readsClones: first >= readsClonesBit,
+    depth: frame.readUInt8(0) & depthMax,
     ownershipEpoch: frame.readDoubleBE(1),
     waitMs: frame.readDoubleBE(9),
   };
@@ -233,21 +219,14 @@ export function methodUnknownError(method: string, node: string): RingcacheError
 }
 
 /**
- * Decodes a reply. The caller must handle `notOwner`. Throws METHOD_UNKNOWN, HANDLER_FAILED with the remote handler's
- * message, and the owner's own errors.
+ * Decodes a reply. The caller must handle `notOwner`. Throws HANDLER_FAILED with the remote handler's message, and the owner's
+ * own errors, such as METHOD_UNKNOWN.
  */
-export function decodeAnswer(
-  frame: Buffer,
-  method: string,
-  node: string,
-): { notOwner: boolean; payload: unknown } {
+export function decodeAnswer(frame: Buffer): { notOwner: boolean; payload: unknown } {
   const status = frame[0];
   const payload = decodePayload(frame[1], frame, 2);
   if (status === RpcStatus.ok || status === RpcStatus.notOwner)
     return { notOwner: status === RpcStatus.notOwner, payload };
-  if (status === RpcStatus.methodUnknown) throw methodUnknownError(method, node);
-  if (status === RpcStatus.handlerFailed)
-    throw new RingcacheError("HANDLER_FAILED", String(payload), { outcome: "unknown" });
   const { message, outcome = "unknown", ...details } = payload as SentError;
   if (status === RpcStatus.failed) throw new RingcacheError(details.code as ErrorCode, message, { outcome });
   const cause = Object.assign(new Error(message), details);

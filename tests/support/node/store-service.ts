@@ -222,12 +222,7 @@ export class StoreService implements CacheService {
     if (this.failure !== undefined) throw this.failure;
     const { store } = this.#keyspace;
     const { image } = store.image(0, Number.POSITIVE_INFINITY);
-    const begin = {
-      platform: "store",
-      partitions: 1,
-      nowMs: this.#runtime.wallMs(),
-      featureLevel: thisRelease.level,
-    };
+    const begin = { platform: "store", partitions: 1, nowMs: this.#runtime.wallMs() };
     const lsn = this.executed;
     const origin = { lineage: "live", epoch: 100, lsn, settled: lsn, ancestors: this.ancestors };
     const end = { lsn, entries: store.size, origin, born: 0 };

@@ -65,7 +65,7 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
    * means absent.
    */
   readonly if?: "absent" | "present" | Version | { readonly value: Uint8Array | undefined };
-  /** For `if`, an entry whose schema version differs from that in `tags` is absent. 0.9.0 ignores it. */
+  /** For `if`, an entry whose schema version differs from that in `tags` is absent. */
   readonly isWithinSchema?: boolean;
   /**
    * Completes a single-flight load. The value is passed to the waiters, and stored unless the key was written

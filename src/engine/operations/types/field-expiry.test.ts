@@ -296,12 +296,3 @@ test("the size limit of a hash with field expiry ends with its last expiry", () 
   set("field:0");
   expect([grow("b"), pair.one(Code.countMembers, ["k"], hash)]).toEqual([1, 1_002]);
 });
-
-test("below feature level 10, a hash never holds removed fields", () => {
-  pair.keyspace.host = { hasLevel10: () => false };
-  fill(1_000, 1);
-  const sizeBytes = (): number => pair.owner.valueLength(Buffer.from("k"), pair.nowMs);
-  const before = sizeBytes();
-  pair.one(Code.removeMembers, ["k"], { ...hash, values: all("field:999") });
-  expect(sizeBytes()).toBeLessThan(before);
-});

@@ -59,7 +59,7 @@ export interface LoadRequest {
   readonly isForced?: boolean;
   /** The session of a reader that will keep the result in its near cache; absent otherwise. */
   readonly reader?: number | undefined;
-  /** An entry that doesn't {@link satisfies satisfy} these is loaded again. 0.9.0 ignores them. */
+  /** An entry that doesn't {@link satisfies satisfy} these is loaded again. */
   readonly tags?: readonly Buffer[];
 }
 

@@ -26,7 +26,7 @@ import { addDecimals, decimalBytesMax } from "./decimal.ts";
 /** The implementation of the named operation. */
 export type Execute<N extends Name> = (keyspace: Keyspace, operation: Operation) => ResultOf<N>;
 
-/** Conditions and options of {@link set}. `dated` is as `Put.isDated` with `Put.isWithinSchema`, and can be combined only with `ifAbsent`. 0.9.0 ignores it. */
+/** Conditions and options of {@link set}. `dated` is as `Put.isDated` with `Put.isWithinSchema`, and can be combined only with `ifAbsent`. */
 export const SetFlag = { ifAbsent: 1, ifPresent: 2, get: 4, keepExpiry: 8, dated: 16 } as const;
 
 const notAnInteger: Failure = { failure: "ERR value is not an integer or out of range" };
