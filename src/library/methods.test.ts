@@ -47,7 +47,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     });
   });
 
-  test("get, entry and getMany fail with WRONG_TYPE on a Redis hash", async () => {
+  test("reads and loads fail with WRONG_TYPE on a Redis hash", async () => {
     const hash = operation(Code.hashSet, [Buffer.from("hash")], {
       pairs: [Buffer.from("f"), Buffer.from("v")],
     });
@@ -58,6 +58,8 @@ describe.each(entryPoints)("$name", (entryPoint) => {
       await expect(cache.get("hash")).rejects.toMatchObject(refused);
       await expect(cache.entry("hash")).rejects.toMatchObject(refused);
       expect((await settledBatch(cache.getMany(["hash"]))).errors.get("hash")).toMatchObject(refused);
+      for (const options of [{}, { tags: ["rows"] }, { tags: ["rows"] }])
+        await expect(cache.getOrSet("hash", () => 1, options)).rejects.toMatchObject(refused);
     }
     await a!.set("hash", 5);
     expect(await b!.get("hash")).toBe(5);

@@ -2,6 +2,7 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { atomicBatchOf, setOf } from "../../src/engine/keyspace/operation.ts";
 import { clearOf } from "../../src/engine/operations/databases.ts";
+import { Host } from "../../src/library/requests/host.ts";
 import { send } from "../../src/library/requests/send.ts";
 import { OwnedPartition } from "../../src/node/partition/owned-partition.ts";
 import { Lane } from "../../src/node/routing/lane.ts";
@@ -169,11 +170,9 @@ describe.each(placements)("with the node $name", ({ threads }) => {
 
   test("flushing another database leaves near caches alone", async () => {
     const { dropped, keepReading, nodes, settle } = await warm({ threads });
-    const { handle } = nodes[0]!;
-    await settle(send({ handle: handle! }, setOf(storedKey(1, Buffer.from("a")), Buffer.from("1")), String));
-    await settle(
-      Promise.all(range(8).map((one) => send({ handle: handle! }, atomicBatchOf([clearOf(1)], one), String))),
-    );
+    const host = new Host(nodes[0]!.handle!);
+    await settle(send(host, setOf(storedKey(1, Buffer.from("a")), Buffer.from("1")), String));
+    await settle(Promise.all(range(8).map((one) => send(host, atomicBatchOf([clearOf(1)], one), String))));
     await keepReading(1_000);
     expect(dropped()).toEqual([]);
   });

@@ -67,6 +67,20 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     }
   });
 
+  test("hits continue while the only member on another machine is paused", async () => {
+    const configOf = (id: string) => ({ machine: id === "n4" ? "b" : "a" });
+    const { cluster, nodes, wait, warm } = await start(4, { threads, configOf });
+    const client = cluster.start("c1", "client");
+    await wait(3_000);
+    const caches = [...nodes.slice(0, 3), client].map(({ library }) => library!);
+    for (const cache of caches) await warm(cache);
+    nodes[3]!.process.pause();
+    for (let ms = 0; ms < 2_000; ms += 50) {
+      await wait(50);
+      for (const cache of caches) expect(keys.filter((key) => cache.peek(key) === undefined)).toEqual([]);
+    }
+  });
+
   test.each(Object.keys(reads))(
     "%s reads stored values while their owner or replica is paused",
     async (method) => {

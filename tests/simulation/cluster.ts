@@ -74,6 +74,13 @@ const transientCodes = new Set([
 
 const refusalCodes = new Set(["DATA_DIR_FOREIGN", "DATA_DIR_OUT_OF_SYNC"]);
 
+/** For {@link ClusterOptions.configOf}: the timing that users get. */
+export const defaultTiming: Partial<NodeConfig> = {
+  leaseMs: defaultNodeConfig.leaseMs,
+  heartbeatMs: defaultNodeConfig.heartbeatMs,
+  requestDeadlineMs: defaultNodeConfig.requestDeadlineMs,
+};
+
 export type Timing = Pick<NodeConfig, "heartbeatMs" | "requestDeadlineMs">;
 
 export interface ClusterOptions {
@@ -104,6 +111,8 @@ export interface ClusterOptions {
   readonly wallSkewMs?: number;
   /** Overrides the default timing, which leaves room for store faults. */
   readonly timing?: Timing | undefined;
+  /** Overrides any setting of the node with this ID. */
+  configOf?(id: string): Partial<NodeConfig>;
   /** See `RingOptions`. */
   readonly selfWatchingMax?: number;
   /** A start was refused because of its data folder, and is tried again. Absent: that is a violation. */
@@ -355,6 +364,7 @@ export class Cluster {
       heartbeatMs,
       leaseMs,
       ...this.#options.timing,
+      ...this.#options.configOf?.(id),
     };
   }
 

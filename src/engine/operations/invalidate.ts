@@ -8,7 +8,7 @@
 
 import { cachedClearName } from "../../storage/cached-clear.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
-import { clearKinds, Invalidation } from "../../storage/invalidations.ts";
+import { clearKinds, Invalidation, invalidationsMax } from "../../storage/invalidations.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key, Span } from "../../storage/span.ts";
 import { At } from "../arguments/fields.ts";
@@ -22,6 +22,8 @@ import { withoutWindow } from "./windows.ts";
 /** Once an operation has changed this much, its remaining tags get markers, which bounds its write. */
 const changesMax = 256;
 const changedBytesMax = 256 * 1024;
+/** Beyond this many markers, only a tag with too many entries for the index gets one. */
+const optionalMarkersMax = invalidationsMax / 2;
 
 const invalidName: Failure = { failure: `ERR a tag or namespace must be 1 to ${tagBytesMax} bytes` };
 const followsWrite: Failure = {
@@ -63,6 +65,27 @@ export function mayMatch(store: PartitionStore, isWatched: boolean, { values, fl
   return store.size > 0 || (isWatched && values.length > At.invalidate.isReported);
 }
 
+/**
+ * Whether the request is an invalidation that must be refused for now. Too many markers merge into one for all tags or
+ * namespaces, which only costs misses among cached values, but would also remove sessions and locks.
+ */
+export function mayOverflow(store: PartitionStore, request: Request): boolean {
+  const { invalidations } = store;
+  const invalidation =
+    invalidations.last === 0 || store.exemptBytes === 0 ? undefined : invalidationIn(request);
+  if (invalidation === undefined) return false;
+  const { flags, values } = invalidation;
+  if (flags === Invalidation.clearCached || flags === Invalidation.clearDatabase) return false;
+  if (flags !== Invalidation.clear) return invalidations.size + values.length > invalidationsMax;
+  const name = values[At.invalidate.name]!;
+  const cachedName = cachedClearName(name.buffer, store.exemptPatterns).toString("latin1");
+  return (
+    name.length > 0 &&
+    (invalidations.overflows(flags, name.latin1) ||
+      invalidations.overflows(Invalidation.clearCached, cachedName))
+  );
+}
+
 /** Flags: an {@link Invalidation}. */
 export const invalidate: Execute<"invalidate"> = (keyspace, request) => {
   const { values, flags } = request;
@@ -95,7 +118,9 @@ export const invalidateTags: Execute<"invalidateTags"> = (keyspace, { values, fl
     if (keyspace.isWatched && keys?.every((key) => isUnaffected(keyspace, key, flags)) === true) continue;
     const isFull = keyspace.changes >= changesMax || keyspace.addedBytes >= changedBytesMax;
     // Watchers learn of the tag from its marker.
-    if (keys === undefined || isFull || keyspace.isWatched) keyspace.invalidate(flags, tag);
+    const prefersMarker =
+      (isFull || keyspace.isWatched) && keyspace.store.invalidations.size < optionalMarkersMax;
+    if (keys === undefined || prefersMarker) keyspace.invalidate(flags, tag);
     else for (const key of keys) invalidateKey(keyspace, key, flags);
   }
   return keyspace.changes > 0 ? 1 : 0;

@@ -10,6 +10,7 @@ import { tagsOverDefaults } from "../options/entry-options.ts";
 import { eagerOf, hardTimeoutMsOf, type LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type ReadRules } from "../requests/reading.ts";
 import type { Scope } from "../requests/scope.ts";
+import type { Limits } from "../requests/send.ts";
 import { loadStateOf } from "./load-state.ts";
 import type { SharedLoads } from "./shared-loads.ts";
 
@@ -44,6 +45,7 @@ export class FirstRead implements ReadRules<Negative> {
   send<R extends Result, T>(
     read: Operation<R | Failure>,
     decode: (result: R) => T,
+    call: Limits | undefined,
     tags: readonly Buffer[] = [],
   ): Promise<T | undefined> {
     const scope = this.#scope;
@@ -57,12 +59,16 @@ export class FirstRead implements ReadRules<Negative> {
       tags,
     };
     const key = read.keys[0]!.buffer;
-    const answer = scope.execute(readOrLoadOf(read, terms), (result) => {
-      this.#isHit = !isLoaded(result);
-      if (!isLoaded(result)) return decode(result);
-      this.#loaded = copyOfLoaded(result);
-      return undefined;
-    });
+    const answer = scope.execute(
+      readOrLoadOf(read, terms),
+      (result) => {
+        this.#isHit = !isLoaded(result);
+        if (!isLoaded(result)) return decode(result);
+        this.#loaded = copyOfLoaded(result);
+        return undefined;
+      },
+      call,
+    );
     let guarded = breaker.guard(key, answer, "none");
     if (timeoutMs !== undefined) {
       guarded = raceTimeout(runtime, guarded, timeoutMs, () => {

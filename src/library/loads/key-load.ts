@@ -12,6 +12,8 @@ import { satisfies } from "../../engine/keyspace/reserved-tags.ts";
 import { type Found, isNegative } from "../../engine/operations/types/entries.ts";
 import { Basis, Status, type Token } from "../../engine/operations/types/load-completion.ts";
 import type { Loaded } from "../../engine/operations/types/loads.ts";
+import { wrongTypeError } from "../../engine/results/result.ts";
+import { Type, typeOf } from "../../storage/extension.ts";
 import type { PendingRead } from "../near/near-tracker.ts";
 import { throwIfAborted, unlessAborted } from "../options/calls.ts";
 import { type LoadOptions, type LoadRules, loadRulesOf } from "../options/load-options.ts";
@@ -251,7 +253,7 @@ export class KeyLoad<V> {
   async #handleReply(loaded: Loaded): Promise<Step<V>> {
     const { status, token } = loaded;
     const { revalidate, softTimeoutMs } = this.#task.rules;
-    refuseLock(loaded.found);
+    this.#refuseOtherKinds(loaded);
     const found = this.#usableIn(loaded);
     // An owner of 0.9.0 answers with any fresh entry.
     if (status === Status.hit) return found === undefined ? "takeOver" : await this.#decodeHit(found);
@@ -267,6 +269,20 @@ export class KeyLoad<V> {
       kind: "softTimeout",
     }));
     return await this.#handleOutcome(await awaited, found);
+  }
+
+  /** A lock or a Redis client's collection is no value that failed to load, and must not be replaced as one. */
+  #refuseOtherKinds(loaded: Loaded): void {
+    const { found } = loaded;
+    const { key, rules } = this.#task;
+    try {
+      refuseLock(found);
+      if (found !== undefined && typeOf(found.flags) !== Type.string && !rules.forceFresh)
+        throw wrongTypeError();
+    } catch (error) {
+      this.#loads.decline(key, Promise.resolve(loaded));
+      throw error;
+    }
   }
 
   async #handleOutcome(outcome: WaitEnd<V>, stale: Found | undefined): Promise<Step<V>> {

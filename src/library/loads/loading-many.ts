@@ -163,8 +163,6 @@ export async function getOrSetMany<V>(
     const batcher = new LoadBatcher(scope.traced(factory), runtime, missing);
     const load = async (key: string): Promise<V | undefined> => {
       try {
-        const error = found.errors.get(key);
-        if (error instanceof RingcacheError && error.code === "WRONG_TYPE") throw error;
         const onWait = (): void => batcher.markDecided(key);
         const onTakeover = (): void => batcher.markUndecided(key);
         const start = { askedAtMs, first: reads.get(key), signal: options.signal, onWait, onTakeover };

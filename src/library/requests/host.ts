@@ -21,6 +21,7 @@ import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "..
 import { LocalCounters } from "../rate-limits/local-counters.ts";
 import { CircuitBreaker } from "./circuit-breaker.ts";
 import { DeferredTouches } from "./deferred-touches.ts";
+import { LaterWrites } from "./later-writes.ts";
 
 export class Host {
   readonly handle: NodeHandle;
@@ -31,6 +32,7 @@ export class Host {
   readonly counters: LocalCounters;
   readonly touches: DeferredTouches;
   readonly unsent: UnsentRequests;
+  readonly laterWrites: LaterWrites = new LaterWrites();
   readonly unsaved: UnsavedWrites;
   readonly locks: ProcessLocks;
   readonly closed: Promise<void>;

@@ -16,12 +16,10 @@ import { kindOf, mayChange } from "../../engine/operations/execute.ts";
 import type { Failure } from "../../engine/results/result.ts";
 import { failureErrorOf, isFailure, type Result, resultSizeBytes } from "../../engine/results/result.ts";
 import { operationSizeBytes, recordBytesMax } from "../../node/protocol/frame-wire.ts";
-import type { Removal } from "../../node/routing/removal.ts";
-import { partitionOf, slotCount, slotOf } from "../../ring/partition-map/slots.ts";
+import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Results } from "../encoding/results.ts";
-import type { CallOptions } from "../options/calls.ts";
+import type { BulkCall } from "./bulk-call.ts";
 import { mayBeLockSpan } from "./reserved-keys.ts";
-import type { Scope } from "./scope.ts";
 
 /** Keeps a request small enough to share a frame. */
 const batchBytesMax = recordBytesMax / 2;
@@ -39,20 +37,13 @@ interface Batch {
   sizeBytes: number;
 }
 
-interface ChunkTerms {
-  /** Given if the operations are deletes. */
-  readonly removal?: Removal;
-  /** Reads fail as soon as their circuit opens, whatever the scope's policy. */
-  readonly failsFast?: boolean;
-}
+/** A batch is refused as a whole, although some of its operations would be accepted alone. */
+const refusalCodes: ReadonlySet<string> = new Set(["MEMORY_FULL", "OPERATION_TOO_LARGE"]);
 
 export class KeyChunk<T> {
   /** The size of the results that have arrived. */
   resultBytes = 0;
-  readonly #scope: Scope<unknown>;
-  readonly #call: CallOptions | undefined;
-  readonly #removal: Removal | undefined;
-  readonly #failsFast: boolean;
+  readonly #bulk: BulkCall;
   readonly #partitionCount: number;
   readonly #names: string[] = [];
   readonly #values: (T | undefined)[] = [];
@@ -62,18 +53,9 @@ export class KeyChunk<T> {
   /** The index of the key whose `start` is running. */
   #adding: number | undefined;
 
-  constructor(
-    scope: Scope<unknown>,
-    call: CallOptions | undefined,
-    { removal, failsFast = false }: ChunkTerms = {},
-  ) {
-    const { handle } = scope.host;
-    this.#scope = scope;
-    this.#call = call;
-    this.#removal = removal;
-    this.#failsFast = failsFast;
-    // Before the join, only the keys of one slot are known to share a partition.
-    this.#partitionCount = handle.joining === undefined ? handle.facts.partitionCount : slotCount;
+  constructor(bulk: BulkCall) {
+    this.#bulk = bulk;
+    this.#partitionCount = bulk.partitionCount;
   }
 
   /** `start` returns the key's result or a promise of it, or else calls {@link queue}. Undefined means no result. */
@@ -94,7 +76,7 @@ export class KeyChunk<T> {
     const id = 2 * partition + Number(operation.code === Code.nearFind);
     const sizeBytes = operationSizeBytes(operation);
     // `Scope.execute` holds these back, which it decides by a request's first key.
-    const isHeld = mayBeLockSpan(key) || this.#scope.host.pendingWrite(key) !== undefined;
+    const isHeld = mayBeLockSpan(key) || this.#bulk.scope.host.pendingWrite(key) !== undefined;
     if (isHeld || (this.#unsent.get(id)?.sizeBytes ?? 0) + sizeBytes > batchBytesMax) this.#flush(id);
     let batch = this.#unsent.get(id);
     if (batch === undefined) {
@@ -104,12 +86,6 @@ export class KeyChunk<T> {
     batch.items.push({ index, operation, decode });
     batch.sizeBytes += sizeBytes;
     if (isHeld || batch.items.length === batchOperationsMax) this.#flush(id);
-  }
-
-  /** Sends the request at once, on the chunk's terms. */
-  execute<R extends Result, D>(request: Request<R | Failure>, decode: (result: R) => D): Promise<D> {
-    const answer = this.#scope.execute(request, decode, this.#call);
-    return this.#failsFast ? this.#scope.host.breaker.guard(request.keys[0]!.buffer, answer, "none") : answer;
   }
 
   /** Sends the queued operations, so that a later request of one of their keys can't overtake them. */
@@ -124,8 +100,13 @@ export class KeyChunk<T> {
     this.#values.forEach((value, index) => {
       if (value !== undefined) results.set(this.#names[index]!, value);
     });
-    for (const [index, error] of [...this.#errors].sort(([a], [b]) => a - b))
-      results.errors.set(this.#names[index]!, error);
+    if (this.#errors.size + results.errors.size === 0) return;
+    // The last attempt decides whether a repeated key has failed.
+    this.#names.forEach((name, index) => {
+      const error = this.#errors.get(index);
+      if (error === undefined) results.errors.delete(name);
+      else results.errors.set(name, error);
+    });
   }
 
   #flush(id: number): void {
@@ -146,18 +127,30 @@ export class KeyChunk<T> {
         else this.#settle(index, decode as (result: Result) => Outcome<T>, result);
       });
     };
+    const fail = (failed: readonly Queued[], error: unknown): void => {
+      for (const { index } of failed) this.#errors.set(index, error as Error);
+    };
+    const { host } = this.#bulk.scope;
+    const answer = this.#bulk.execute(request, decodeAll);
+    const later = items.length > 1 && mayChange(request) ? host.laterWrites.follow() : undefined;
     try {
-      await this.execute(request, decodeAll);
+      await answer;
     } catch (error) {
-      const isTooLarge = error instanceof RingcacheError && error.code === "OPERATION_TOO_LARGE";
-      if (isTooLarge && items.length > 1 && !mayChange(request))
-        await Promise.all(items.map((item) => this.#send([item])));
-      else for (const { index } of items) this.#errors.set(index, error as Error);
+      if (items.length === 1 || !(error instanceof RingcacheError) || !refusalCodes.has(error.code))
+        return fail(items, error);
+      const isWritten = later?.written();
+      for (const item of items) {
+        const key = item.operation.keys[0]!;
+        if (isWritten && (isWritten(key) || host.pendingWrite(key) !== undefined)) fail([item], error);
+        else this.#pending.push(this.#send([item]));
+      }
+    } finally {
+      later?.end();
     }
   }
 
   #requestOf(operations: readonly Operation[]): Request {
-    const request = this.#removal?.requestOf(operations[0]!, operations.slice(1));
+    const request = this.#bulk.removal?.requestOf(operations[0]!, operations.slice(1));
     if (operations.length === 1) return request ?? operations[0]!;
     const parts = request?.code === atomicBatchCode ? request.parts : operations;
     return { ...atomicBatchOf(parts), kind: kindOf(operations[0]!) };

@@ -8,6 +8,7 @@ import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { type CallOptions, checkCall, isOne } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
+import { BulkCall } from "./bulk-call.ts";
 import { inChunks } from "./chunks.ts";
 import { KeyChunk } from "./key-chunk.ts";
 import { type ReadRules, read } from "./reading.ts";
@@ -83,12 +84,13 @@ export async function readMany<V, N = never>(
   let share = 1 / batchOperationsMax;
   const flagged = <O extends Operation>(read: O): O =>
     precedesLoad ? { ...read, flags: read.flags | beforeLoad } : read;
+  const bulk = new BulkCall(scope, limit, { failsFast: precedesLoad });
   await inChunks(keys, { signal: call?.signal, shareOf: () => share }, async (part) => {
-    const chunk = new KeyChunk<V | N>(scope, limit, { failsFast: precedesLoad });
+    const chunk = new KeyChunk<V | N>(bulk);
     const queuing: ReadRules<N> = {
       ...common,
       send: (read, decode) => chunk.queue(flagged(read), decode),
-      afterWait: { ...common, send: (read, decode) => chunk.execute(flagged(read), decode) },
+      afterWait: { ...common, send: (read, decode, rest) => bulk.execute(flagged(read), decode, rest) },
     };
     for (const key of part) chunk.add(key, () => read(scope, key, limit, byKey?.get(key) ?? queuing));
     await chunk.end(found);
@@ -127,14 +129,15 @@ export async function setMany<V>(
     unsent: scope.host.unsent,
     shareOf: ({ key, encoded }: Write) => shareOf(key.length + encoded.bytes.length),
   };
+  const bulk = new BulkCall(scope, options);
   await inChunks(writes(), chunking, (part) => {
-    const chunk = new KeyChunk<true>(scope, options);
+    const chunk = new KeyChunk<true>(bulk);
     for (const { name, key, encoded, put } of part) {
       chunk.add(name, () => {
         if (encoded.bytes.length <= compressAboveBytes)
           return chunk.queue(writeOperationOf(key, encoded, put), isStored);
         chunk.flush();
-        return scope.store(key, encoded, put, isStored, options);
+        return bulk.attempt(key, (limits) => scope.store(key, encoded, put, isStored, limits));
       });
     }
     return chunk.end(results);
@@ -156,13 +159,14 @@ export async function deleteMany(
     unsent: scope.host.unsent,
     shareOf: (key: unknown) => shareOf(typeof key === "string" ? key.length : 0),
   };
-  await scope.host.removing(call, (removal) =>
-    inChunks(keys, chunking, (part) => {
-      const chunk = new KeyChunk<boolean>(scope, call, { removal });
+  await scope.host.removing(call, (removal) => {
+    const bulk = new BulkCall(scope, call, { removal });
+    return inChunks(keys, chunking, (part) => {
+      const chunk = new KeyChunk<boolean>(bulk);
       for (const key of part) chunk.add(key, () => chunk.queue(scope.deletion(key), isOne));
       return chunk.end(results);
-    }),
-  );
+    });
+  });
   return requireComplete(results, "deleteMany", true);
 }
 

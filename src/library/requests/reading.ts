@@ -26,6 +26,7 @@ import { Detail, type Wanted } from "../near/near-entry.ts";
 import type { PendingRead } from "../near/near-tracker.ts";
 import type { CallOptions } from "../options/calls.ts";
 import type { Scope } from "./scope.ts";
+import type { Limits } from "./send.ts";
 
 /** Undefined means a miss. */
 export type Read<V> = V | undefined | Promise<V | undefined>;
@@ -51,6 +52,7 @@ export interface ReadRules<N> extends Wanted {
   send?<R extends Result, T>(
     read: Operation<R | Failure>,
     decode: (result: R) => T,
+    call: Limits | undefined,
     tags?: readonly Buffer[],
   ): Promise<T | undefined> | undefined;
 }
@@ -73,7 +75,9 @@ export function read<V, N = never>(
   if (nearEntry !== undefined) return near!.valueIn(nearEntry, rules.ifNegative);
   const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.value, call ?? rules.limits) : undefined;
   if (lapsed !== undefined)
-    return scope.afterRenewal(name, lapsed, (at) => read(scope, name, call, rules.afterWait ?? rules, at));
+    return scope.afterRenewal(name, lapsed, (rest, at) =>
+      read(scope, name, rest, rules.afterWait ?? rules, at),
+    );
   const isAdmitted = near?.admits(name, Detail.value, rules.admission) === true;
   // Compressed values are transferred compressed, and decompressed in this process.
   if (
@@ -91,7 +95,7 @@ export function read<V, N = never>(
   const request = getOf(keySpan(scope.fullKey(name)), onlyUnversioned);
   const decode = (value: Span | null): V | undefined =>
     value === null ? undefined : codec.decode(value, name);
-  return rules.send === undefined ? scope.execute(request, decode, call) : rules.send(request, decode);
+  return rules.send === undefined ? scope.execute(request, decode, call) : rules.send(request, decode, call);
 }
 
 /** Reads the value with its metadata. With `isNear`, also adds it to the near cache. */
@@ -119,7 +123,7 @@ function readWithMetadata<V, N>(
   };
   const request = findOperationOf(key, pendingRead);
   const answer =
-    rules.send === undefined ? scope.execute(request, decode, call) : rules.send(request, decode, tags);
+    rules.send === undefined ? scope.execute(request, decode, call) : rules.send(request, decode, call, tags);
   return answer as Read<V | N>;
 }
 
@@ -133,7 +137,8 @@ export function exists<V>(
   const nearEntry = scope.findNear(name, Detail.existence, call, undefined, atMs);
   if (nearEntry !== undefined) return !nearEntry.isNegative;
   const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.existence, call) : undefined;
-  if (lapsed !== undefined) return scope.afterRenewal(name, lapsed, (at) => exists(scope, name, call, at));
+  if (lapsed !== undefined)
+    return scope.afterRenewal(name, lapsed, (rest, at) => exists(scope, name, rest, at));
   const { near } = scope;
   const key = scope.key(name);
   const isAdmitted = near?.admits(name, Detail.existence) === true;
@@ -163,7 +168,7 @@ export function readRecord<V>(
     return nearEntry.record;
   const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.record, call) : undefined;
   if (lapsed !== undefined)
-    return scope.afterRenewal(name, lapsed, (at) => readRecord(scope, name, call, at));
+    return scope.afterRenewal(name, lapsed, (rest, at) => readRecord(scope, name, rest, at));
   const key = scope.key(name);
   const isAdmitted = near?.admits(name, Detail.record) === true;
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;

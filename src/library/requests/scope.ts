@@ -1,6 +1,6 @@
 /** The context in which a cache or namespace sends requests: its key prefix, codec, defaults and policy. */
 
-import { keptAlive } from "../../base/runtime.ts";
+import { keptAlive, settledWithin } from "../../base/runtime.ts";
 import {
   Code,
   type Operation,
@@ -35,7 +35,7 @@ import type { DefaultOptions } from "../options/load-options.ts";
 import type { Host } from "./host.ts";
 import { mayBeLock, mayBeLockSpan, refuseLock, sessionConflict } from "./reserved-keys.ts";
 import { recordRead } from "./running-factories.ts";
-import { send, sendFailingFast } from "./send.ts";
+import { type Limits, reservedShare, restOf, send, sendFailingFast, withinLimits } from "./send.ts";
 
 /** Separates a namespace from its keys. */
 export const separator = ":";
@@ -173,15 +173,22 @@ export class Scope<V> {
     return validity && this.nearFor(key) && validity;
   }
 
-  /** Calls `read` with the present time when the lease has been renewed. See `LapsedHits`. */
-  afterRenewal<T>(key: string, validity: Validity, read: (atMs: number) => T | Promise<T>): Promise<T> {
+  /** Calls `read` with the present time and the rest of the deadline, when the lease has been renewed. See `LapsedHits`. */
+  afterRenewal<T>(
+    key: string,
+    validity: Validity,
+    read: (rest: Limits, atMs: number) => T | Promise<T>,
+  ): Promise<T> {
     const { handle, runtime } = this.host;
     const atMs = runtime.monotonicMs();
     const span = spanOf(this.key(key));
-    return keptAlive(
+    const renewed = settledWithin(
       runtime,
-      handle.near!.lapsedHits.add(span, validity.whenLeased(), () => read(atMs)),
+      validity.whenLeased(),
+      handle.requestDeadlineMs * (1 - reservedShare),
     );
+    const proceed = (): T | Promise<T> => read(restOf(this.host, undefined, atMs), atMs);
+    return keptAlive(runtime, handle.near!.lapsedHits.add(span, renewed, proceed));
   }
 
   /**
@@ -242,21 +249,18 @@ export class Scope<V> {
   execute<R extends Result, T>(
     request: Request<R | Failure>,
     decode: (result: R) => T,
-    call?: CallOptions,
+    call?: Limits,
   ): Promise<T> {
     const key = request.keys[0];
     if (key === undefined || !mayBeLockSpan(key)) return this.executeUnchecked(request, decode, call);
-    const checked = this.executeUnchecked(
-      operation(Code.find, [key], { flags: FindFlag.withoutValue }),
-      (result) => refuseLock(foundOf(result)),
-      call,
-    );
-    const sent = this.host.unsent.after(
-      checked,
-      () => ({ answer: this.#sender(this.host, request, decode, call) }),
-      "unknown",
-    );
-    this.host.trackPendingWrite(key, sent);
+    const { host } = this;
+    recordRead();
+    // The check doesn't wait for the key's earlier requests, or their deadlines would add up in an outage.
+    const check = operation(Code.find, [key], { flags: FindFlag.withoutValue });
+    const checked = this.#sender(host, check, (result) => refuseLock(foundOf(result)), call);
+    const before = host.pendingWrite(key);
+    const sent = this.#sendAfter(Promise.all([checked, before]), request, decode, call);
+    host.trackPendingWrite(key, Promise.allSettled([before, sent]));
     return sent.then(({ answer }) => answer);
   }
 
@@ -264,14 +268,31 @@ export class Scope<V> {
   executeUnchecked<R extends Result, T>(
     request: Request<R | Failure>,
     decode: (result: R) => T,
-    call?: CallOptions,
+    call?: Limits,
   ): Promise<T> {
     const { host } = this;
     // `nearFor` records most reads, but not scans or writes that return a value.
     recordRead();
     const before = host.pendingWrite(request.keys[0]);
     if (before === undefined) return this.#sender(host, request, decode, call);
-    return host.unsent.after(before, () => this.#sender(host, request, decode, call), "unknown");
+    return this.#sendAfter(before, request, decode, call).then(({ answer }) => answer);
+  }
+
+  /** Resolves when the request has been sent. The wait counts towards the call's limits. */
+  #sendAfter<R extends Result, T>(
+    ready: Promise<unknown>,
+    request: Request<R | Failure>,
+    decode: (result: R) => T,
+    call: Limits = {},
+  ): Promise<{ answer: Promise<T> }> {
+    const { host } = this;
+    const sinceMs = host.runtime.monotonicMs();
+    throwIfAborted(call.signal);
+    return host.unsent.after(
+      withinLimits(host.runtime, ready, call, "none"),
+      () => ({ answer: this.#sender(host, request, decode, restOf(host, call, sinceMs)) }),
+      "unknown",
+    );
   }
 
   /**

@@ -1,6 +1,6 @@
 /** Turns a request to the node into a promise that honours the call's `signal` and `timeout`. */
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
-import { raceTimeout } from "../../base/runtime.ts";
+import { type Runtime, raceTimeout } from "../../base/runtime.ts";
 import { described } from "../../config/options.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import { changesValue, keyCountOf, mayChange } from "../../engine/operations/execute.ts";
@@ -12,20 +12,35 @@ import type { Host } from "./host.ts";
 
 /** Extra time for the node to report a timeout itself, because its error says whether the request was executed. */
 const timeoutGraceMs = 20;
+/** The share of its deadline that a request gets however long it has waited, because the wait may have been a blocked event loop. */
+export const reservedShare = 1 / 5;
+
+export interface Limits extends CallOptions {
+  /** What a wait has left of the call's deadline. */
+  readonly leftMs?: number;
+}
+
+/** The limits for a request whose call has waited since `sinceMs`, on the monotonic clock. */
+export function restOf({ handle }: Pick<Host, "handle">, call: Limits | undefined, sinceMs: number): Limits {
+  const deadlineMs = call?.timeout === undefined ? handle.requestDeadlineMs : timeoutMsOf(call.timeout);
+  const leftMs = (call?.leftMs ?? deadlineMs) - (handle.runtime.monotonicMs() - sinceMs);
+  return { ...call, leftMs: Math.ceil(Math.max(leftMs, deadlineMs * reservedShare)) };
+}
 
 /**
  * Executes the request and resolves with `decode(result)`. The result's bytes are valid only during that callback. A
  * failure result rejects with WRONG_TYPE or FIELD_INVALID. Invalid or aborted `call` options throw synchronously.
  */
 export function send<R extends Result, T>(
-  { handle }: Pick<Host, "handle">,
+  { handle, laterWrites }: Pick<Host, "handle" | "laterWrites">,
   request: Request<R | Failure>,
   decode: (result: R) => T,
-  call?: CallOptions,
+  call?: Limits,
 ): Promise<T> {
   const timeoutMs = call?.timeout === undefined ? undefined : timeoutMsOf(call.timeout);
   throwIfAborted(call?.signal);
-  let answer = new Promise<T>((resolve, reject) => {
+  laterWrites.record(request);
+  const answer = new Promise<T>((resolve, reject) => {
     let isDone = false;
     let release: (() => void) | undefined;
     let writeCount = 0;
@@ -43,18 +58,29 @@ export function send<R extends Result, T>(
         reject(thrown);
       }
     };
-    handle.execute(request, done, timeoutMs);
+    handle.execute(request, done, call?.leftMs ?? timeoutMs);
     if (isDone) return;
     // This is the hot path: `keptAlive` would add promises, even to operations that complete synchronously.
     release = handle.runtime.keepAlive?.();
     if (changesValue(request)) writeCount = keyCountOf(request);
     if (writeCount > 0) handle.writes.began(writeCount);
   });
-  if (call?.signal !== undefined) answer = unlessAborted(answer, call.signal, outcomeOnceSent(request));
-  if (timeoutMs === undefined) return answer;
-  return raceTimeout(handle.runtime, answer, timeoutMs + timeoutGraceMs, () => {
-    const message = `the operation exceeded its timeout of ${described(call?.timeout)}`;
-    throw new RingcacheError("DEADLINE_EXCEEDED", message, { outcome: outcomeOnceSent(request) });
+  return call === undefined ? answer : withinLimits(handle.runtime, answer, call, outcomeOnceSent(request));
+}
+
+/** Settles like `work`, unless the call's `signal` aborts or its `timeout` passes first. */
+export function withinLimits<T>(
+  runtime: Runtime,
+  work: Promise<T>,
+  call: Limits,
+  outcome: Outcome,
+): Promise<T> {
+  const { signal, timeout, leftMs } = call;
+  const answer = signal === undefined ? work : unlessAborted(work, signal, outcome);
+  if (timeout === undefined) return answer;
+  return raceTimeout(runtime, answer, (leftMs ?? timeoutMsOf(timeout)) + timeoutGraceMs, () => {
+    const message = `the operation exceeded its timeout of ${described(timeout)}`;
+    throw new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
   });
 }
 
@@ -63,7 +89,7 @@ export function sendFailingFast<R extends Result, T>(
   host: Host,
   request: Request<R | Failure>,
   decode: (result: R) => T,
-  call?: CallOptions,
+  call?: Limits,
 ): Promise<T> {
   const target = ("partition" in request ? request.partition : undefined) ?? request.keys[0]!.buffer;
   const sendNow = (): Promise<T> => send(host, request, decode, call);

@@ -146,15 +146,16 @@ export class ReaderLease extends EventEmitter<LeaseEvents> {
     const machineOf = (member: Member): string => aboutOf(member).machine ?? member.host;
     const self = memberOf(map, nodeId);
     const ownMachine = self === undefined ? config.machine : machineOf(self);
+    // A sponsor that is suspended with this node may go on granting leases after both were declared dead. It is chosen
+    // only for lack of others, because with a single sponsor, that member's pause would stop all hits.
     const rankOf = (member: Member): number =>
+      (machineOf(member) === ownMachine ? 8 : 0) +
       (relay.reaches(member) ? 0 : 4) +
       (member.leaving ? 2 : 0) +
       (this.sponsors.includes(member.incarnation) ? 0 : 1) +
       this.#runtime.random();
-    const others = livingMembers(map).filter(({ id }) => id !== nodeId);
-    // A sponsor that is suspended with this node would go on granting leases after both were declared dead.
-    const elsewhere = others.filter((member) => machineOf(member) !== ownMachine);
-    const best = (elsewhere.length > 0 ? elsewhere : others)
+    const best = livingMembers(map)
+      .filter(({ id }) => id !== nodeId)
       .map((member) => ({ member, rank: rankOf(member) }))
       .sort((a, b) => a.rank - b.rank)
       .slice(0, sponsorsMax)

@@ -1,4 +1,6 @@
 import { expect, test, vi } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { Deadlines } from "../protocol/deadlines.ts";
 import { Gate, GatedListener } from "./gate.ts";
 
 test("a long chain of gates opens in order, and a gate with a reader of its own stays closed", () => {
@@ -18,7 +20,10 @@ test("a reply fails if its gate, or one that it depends on, was aborted", () => 
   earlier.add();
   gate.dependOn(earlier);
   const listener = { done: vi.fn(), failed: vi.fn(), waits: () => 0 };
-  new GatedListener(listener, [gate], { waiting: 0 }).done(0, null);
+  new GatedListener(listener, [gate], { waiting: 0, deadlines: new Deadlines(new ManualRuntime()) }).done(
+    0,
+    null,
+  );
   earlier.leave(true);
   expect(listener.done).not.toHaveBeenCalled();
   expect(listener.failed.mock.calls[0]![1]).toMatchObject({ code: "LINK_LOST", outcome: "unknown" });

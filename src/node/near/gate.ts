@@ -2,8 +2,10 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { detached, type Result } from "../../engine/results/result.ts";
 import { type AwaitedReplica, beginWait, type Listener } from "../protocol/answers.ts";
+import type { Deadlines, Pending } from "../protocol/deadlines.ts";
 
 const abortedMessage = "this node lost the partition before all near caches had dropped the old value";
+const lateMessage = "a near cache that has the old value did not respond in time";
 
 /** A countdown latch. It opens when each counted reader has dropped its entries or can no longer use them. */
 export class Gate {
@@ -58,42 +60,68 @@ export class Gate {
   }
 }
 
-/** Forwards one request's result once all gates are open. */
-export class GatedListener implements Listener {
-  readonly #listener: Listener;
-  readonly #gates: readonly Gate[];
-  readonly #queue: { waiting: number };
-  #hasWaited = false;
+/** The replies of a partition that wait at its gates. */
+export interface GateQueue {
+  /** An expired reply counts until its gate opens, because the gate still refers to it. */
+  waiting: number;
+  readonly deadlines: Deadlines;
+}
 
-  /** `queue` counts the replies that are waiting at a gate. */
-  constructor(listener: Listener, gates: readonly Gate[], queue: { waiting: number }) {
+/** Forwards one request's result once all gates are open, or fails the request at its deadline. */
+export class GatedListener implements Listener, Pending {
+  /** NaN until the listener has been told that it waits. */
+  dueAtMs = Number.NaN;
+  place = 0;
+  /** Undefined once the request has expired. */
+  #listener: Listener | undefined;
+  #number = 0;
+  readonly #gates: readonly Gate[];
+  readonly #queue: GateQueue;
+
+  constructor(listener: Listener, gates: readonly Gate[], queue: GateQueue) {
     this.#queue = queue;
     this.#listener = listener;
     this.#gates = gates;
   }
 
   waits(number: number, streams: readonly AwaitedReplica[]): number {
-    this.#hasWaited = true;
-    return beginWait(this.#listener, number, streams);
+    this.dueAtMs = beginWait(this.#listener!, number, streams);
+    return this.dueAtMs;
   }
 
   done(number: number, result: Result): void {
     const gate = this.#gates.find(({ isOpen }) => !isOpen);
     if (gate === undefined) {
-      if (!this.#gates.some(({ isAborted }) => isAborted)) this.#listener.done(number, result);
+      if (!this.#gates.some(({ isAborted }) => isAborted)) this.#listener!.done(number, result);
       else this.failed(number, new RingcacheError("LINK_LOST", abortedMessage, { outcome: "unknown" }));
       return;
     }
-    if (!this.#hasWaited) this.waits(number, []);
+    if (Number.isNaN(this.dueAtMs)) this.waits(number, []);
     const own = detached(result);
+    this.#number = number;
     this.#queue.waiting++;
+    this.#queue.deadlines.add(this);
     gate.wait(() => {
       this.#queue.waiting--;
-      this.done(number, own);
+      this.#queue.deadlines.remove(this);
+      if (this.#listener !== undefined) this.done(number, own);
     });
   }
 
   failed(number: number, error: RingcacheError): void {
-    this.#listener.failed(number, error);
+    this.#listener!.failed(number, error);
   }
+
+  overdue(): void {
+    const listener = this.#listener!;
+    this.#listener = undefined;
+    this.#queue.deadlines.remove(this);
+    listener.failed(
+      this.#number,
+      new RingcacheError("DEADLINE_EXCEEDED", lateMessage, { outcome: "unknown" }),
+    );
+  }
+
+  /** A node that closes aborts its gates, which fails their replies. */
+  close(): void {}
 }

@@ -58,7 +58,6 @@ export class Introductions {
     const { incarnation, map } = this.#ring;
     let introduced = this.#own.get(client.incarnation);
     if (introduced === undefined) {
-      this.#prune();
       if (this.#own.size >= clientsMax) return false;
       introduced = { client, to: new Set([incarnation]), epoch: -1, isInProgress: false };
       this.#own.set(client.incarnation, introduced);
@@ -76,20 +75,18 @@ export class Introductions {
 
   /** Must be awaited before the member becomes a replica. */
   async introduceAllTo(member: Member): Promise<void> {
-    this.#prune();
     const unintroduced = [...this.#own.values()].filter(({ to }) => !to.has(member.incarnation));
     if (unintroduced.length > 0) await this.#introduce(unintroduced, member);
   }
 
   /** Records clients that another owner has introduced. */
   addIntroduced(clients: readonly PeerAddress[]): void {
-    if (this.#others.size + clients.length > clientsMax) this.#prune();
     for (const client of clients) this.#others.set(client.incarnation, client);
+    this.forgetDeparted();
   }
 
   /** All clients that may hold near-cache entries. */
   known(): PeerAddress[] {
-    this.#prune();
     const own = [...this.#own.values()].map(({ client }) => client);
     // A member that has joined since a client's last request was not introduced to it, unless it became a replica.
     const registered = this.#ring.clients.filter((client) => aboutOf(client).near !== undefined);
@@ -97,17 +94,17 @@ export class Introductions {
     return [...new Map(all.map((one) => [one.incarnation, one])).values()];
   }
 
+  /** Call it at every change of the members or clients, because the ring remembers a departure only for a while. */
+  forgetDeparted(): void {
+    if (this.#own.size + this.#others.size === 0) return;
+    const departed = this.#ring.departed();
+    for (const known of [this.#own, this.#others, ...this.#own.values().map(({ to }) => to)])
+      for (const incarnation of known.keys()) if (departed.has(incarnation)) known.delete(incarnation);
+  }
+
   async #introduce(unintroduced: readonly Introduced[], member: Member): Promise<void> {
     const payload = encodeIntroduction(unintroduced.map(({ client }) => client));
     await this.#ring.peers.requestPromise(member, PeerKind.near, payload, readLeaseMs);
     for (const { to } of unintroduced) to.add(member.incarnation);
-  }
-
-  #prune(): void {
-    const departed = this.#ring.departed();
-    for (const clients of [this.#own, this.#others]) {
-      for (const incarnation of [...clients.keys()])
-        if (departed.has(incarnation)) clients.delete(incarnation);
-    }
   }
 }

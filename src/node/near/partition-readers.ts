@@ -10,6 +10,7 @@ import { partsOf } from "../../engine/operations/execute.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key } from "../../storage/span.ts";
 import type { Listener } from "../protocol/answers.ts";
+import type { Deadlines } from "../protocol/deadlines.ts";
 import { CachedBuckets } from "./cached-buckets.ts";
 import { Gate, GatedListener } from "./gate.ts";
 import { allBuckets, bucketIdOf, bucketsPerPartition } from "./near-wire.ts";
@@ -18,6 +19,8 @@ import type { ReaderSession } from "./reader-session.ts";
 export interface PartitionReadersOptions {
   readonly partition: number;
   readonly store: PartitionStore;
+  /** Shared by the node's partitions, so that a reply also expires after its partition has closed. */
+  readonly deadlines: Deadlines;
   session(id: number): ReaderSession | undefined;
   /** Reserves memory for one more reader's bucket bitmap, or returns false. {@link releaseBitmap} releases it. */
   reserveBitmap(): boolean;
@@ -31,6 +34,7 @@ export interface PartitionReadersOptions {
 export class PartitionReaders {
   /** The number of replies that are waiting for invalidations to be acknowledged. */
   waiting = 0;
+  readonly deadlines: Deadlines;
   readonly #options: PartitionReadersOptions;
   readonly #buckets: CachedBuckets;
   /** One bit per bucket that the reader has read. Undefined means that it may have read any bucket. */
@@ -44,6 +48,7 @@ export class PartitionReaders {
 
   constructor(options: PartitionReadersOptions) {
     this.#options = options;
+    this.deadlines = options.deadlines;
     this.#buckets = new CachedBuckets(options.store);
   }
 

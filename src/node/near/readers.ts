@@ -17,6 +17,7 @@ import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { NearReading } from "../../telemetry/metrics/snapshot.ts";
 import type { Revocations } from "../leases/revocations.ts";
+import { Deadlines } from "../protocol/deadlines.ts";
 import { Introductions } from "./introductions.ts";
 import {
   decodeDrops,
@@ -76,6 +77,7 @@ interface OpenSession {
 export class Readers extends EventEmitter<ReadersEvents> {
   readonly #options: ReadersOptions;
   readonly introductions: Introductions;
+  readonly #deadlines: Deadlines;
   readonly #sessions = new Map<number, OpenSession>();
   /** The revocations of this tick, by the reader's incarnation. */
   readonly #revoked = new Map<string, { readonly partitions: number[]; readonly ended: Promise<void> }>();
@@ -87,6 +89,7 @@ export class Readers extends EventEmitter<ReadersEvents> {
     super();
     const { ring } = options;
     this.#options = options;
+    this.#deadlines = new Deadlines(options.runtime);
     this.introductions = new Introductions(ring);
     ring.relay.handle(PeerKind.near, (request) => this.#serve(request));
     ring.on("map", () => this.#endDeparted());
@@ -97,6 +100,7 @@ export class Readers extends EventEmitter<ReadersEvents> {
     return new PartitionReaders({
       partition,
       store,
+      deadlines: this.#deadlines,
       session: (id) => this.#sessionOf(id),
       reserveBitmap: () => this.#bitmaps < bitmapsMax && ++this.#bitmaps > 0,
       releaseBitmap: () => this.#bitmaps--,
@@ -231,6 +235,7 @@ export class Readers extends EventEmitter<ReadersEvents> {
   }
 
   #endDeparted(): void {
+    this.introductions.forgetDeparted();
     for (const { reader, session } of [...this.#sessions.values()])
       if (this.#options.revocations.hasDeparted(reader)) session.end();
   }

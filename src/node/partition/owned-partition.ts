@@ -14,7 +14,7 @@ import { beforeLoad, Code, type Operation, type Request } from "../../engine/key
 import { Savepoint } from "../../engine/keyspace/rollback.ts";
 import { UndoLog, type UndoMemory } from "../../engine/keyspace/undo-log.ts";
 import { execute, fits, mayAdd, mayChange, partsOf } from "../../engine/operations/execute.ts";
-import { mayMatch } from "../../engine/operations/invalidate.ts";
+import { mayMatch, mayOverflow } from "../../engine/operations/invalidate.ts";
 import { detached, type Result } from "../../engine/results/result.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { Invalidation, Verdict } from "../../storage/invalidations.ts";
@@ -377,6 +377,7 @@ export class OwnedPartition implements StreamOwner {
     if (adds && this.#host.isDiskFull(this)) return this.#refuse(to, number, "DISK_FULL");
     if (adds && !isAdmitted && this.isFull()) return this.#refuse(to, number, "MEMORY_FULL");
     if (!fits(request, data.store, nowMs)) return this.#refuse(to, number, "OPERATION_TOO_LARGE");
+    if (mayOverflow(data.store, request)) return this.#refuse(to, number, "OVERLOADED");
     this.#sample(request.keys[0]);
     if (this.#watched?.needsExpiries === true) this.#removeGone(request, nowMs);
     const keyspace = this.#keyspace;

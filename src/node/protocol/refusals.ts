@@ -6,7 +6,7 @@ import { atomicBatchOperationsMax, atomicBatchSizeBytesMax } from "../../engine/
 const exemptFull = `entries that are exempt from eviction have reached their limit of ${100 * exemptShare}% of max memory`;
 
 const messages = {
-  OVERLOADED: (node: string) => `node "${node}" has too many operations waiting for a partition's replicas`,
+  OVERLOADED: (node: string) => `node "${node}" has too many operations waiting in a partition`,
   MEMORY_FULL: (node: string) =>
     `node "${node}" or one of its replicas is out of memory, and nothing can be evicted`,
   EXEMPT_FULL: (node: string) => `${exemptFull} on node "${node}" or one of its replicas`,

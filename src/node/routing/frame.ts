@@ -13,6 +13,7 @@ import type { CallHandler } from "../../peers/messages.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
+import type { Deadlines, Pending } from "../protocol/deadlines.ts";
 import * as wire from "../protocol/frame-wire.ts";
 import {
   AnswerCode,
@@ -21,7 +22,6 @@ import {
   epochOfRefusal,
   isInScratchBuffer,
 } from "../protocol/wire.ts";
-import type { Deadlines, Pending } from "./deadlines.ts";
 import type { Ordered } from "./key-order.ts";
 import type { UnansweredWrites } from "./unanswered-writes.ts";
 

@@ -3,7 +3,7 @@
  * an owner, or their slot is locked.
  */
 import type { Runtime } from "../../base/runtime.ts";
-import { Deadlines, type Pending } from "./deadlines.ts";
+import { Deadlines, type Pending } from "../protocol/deadlines.ts";
 
 export interface Waiter {
   readonly partition: number;

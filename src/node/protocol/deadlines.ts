@@ -60,7 +60,9 @@ export class Deadlines {
   #sweep(): void {
     const nowMs = this.#runtime.monotonicMs();
     const due = this.#pending.filter(({ dueAtMs }) => dueAtMs <= nowMs);
-    for (const late of due.sort((a, b) => a.dueAtMs - b.dueAtMs)) late.overdue();
+    // Ending one operation may end another.
+    for (const late of due.sort((a, b) => a.dueAtMs - b.dueAtMs))
+      if (this.#pending[late.place] === late) late.overdue();
     this.#sweepAtMs = Number.POSITIVE_INFINITY;
     this.#sweepBy(this.#pending.reduce((first, { dueAtMs }) => Math.min(first, dueAtMs), this.#sweepAtMs));
   }
