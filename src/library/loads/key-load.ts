@@ -193,9 +193,7 @@ export class KeyLoad<V> {
     const fromMs = this.#runtime.monotonicMs();
     const answer = this.#request().then((loaded) => {
       const isOthers = loaded.status === Status.others && loaded.token.id !== 0;
-      const mustForce = isOthers
-        ? this.#loads.ownLifeMsOf(key, loaded) === undefined
-        : loaded.status === Status.hit && this.#usableIn(loaded) === undefined;
+      const mustForce = isOthers && this.#loads.ownLifeMsOf(key, loaded) === undefined;
       return mustForce ? this.#loads.force(key, rules.hardTimeoutMs) : loaded;
     });
     this.#stopSharingTakeover = takeovers.add(name, fromMs, answer);
@@ -252,9 +250,8 @@ export class KeyLoad<V> {
     const { status, token } = loaded;
     const { revalidate, softTimeoutMs } = this.#task.rules;
     refuseLock(loaded.found);
+    if (status === Status.hit) return await this.#decodeHit(loaded.found!);
     const found = this.#usableIn(loaded);
-    // An owner of 0.9.0 answers with any fresh entry.
-    if (status === Status.hit) return found === undefined ? "takeOver" : await this.#decodeHit(found);
     if (status === Status.full) return { value: await this.#loadLocally("too many loads are in progress") };
     if (status !== Status.granted && status !== Status.others) return "again";
     const loading = status === Status.granted ? this.#own.runShared(token, loaded.found) : undefined;
