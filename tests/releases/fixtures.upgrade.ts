@@ -2,14 +2,15 @@
  * Checks `tests/releases/compatibility/fixtures` against the releases themselves. To record a new release, add it to `releases.ts` and run this
  * file, and then `coordination.upgrade.ts` and `pool.upgrade.ts`, with `RECORD=<version>` in the environment.
  */
-import { cpSync } from "node:fs";
+import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { test } from "vitest";
+import { expect, test } from "vitest";
 import { checkout, startDev } from "./compatibility/dev-cluster.ts";
+import { listedNames, releasedNamesFile } from "./compatibility/listed-names.ts";
 import { expectBacked, writeBacked } from "./compatibility/stored-backed.ts";
 import { archive, temporaryFolder } from "./compatibility/stored-cluster.ts";
 import { compressData, expectEntries, writeStoredFiles } from "./compatibility/stored-files.ts";
-import { folderOf, releases } from "./releases.ts";
+import { folderOf, lastRelease, releases } from "./releases.ts";
 
 const fixtures = join(checkout, "tests/releases/compatibility/fixtures");
 const withPersistence = releases.filter(({ level }) => level >= 2);
@@ -33,3 +34,9 @@ test.each(releases.filter(({ level }) => level >= 9))(
     await expectBacked(home);
   },
 );
+
+test("the recorded public names are those of the last release", () => {
+  const names = `${listedNames(folderOf(lastRelease.commit)).join("\n")}\n`;
+  if (process.env.RECORD === lastRelease.version) writeFileSync(releasedNamesFile, names);
+  expect(readFileSync(releasedNamesFile, "utf8")).toBe(names);
+});

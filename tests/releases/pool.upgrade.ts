@@ -28,12 +28,12 @@ async function expectInvalidations(workers: readonly SharedProcess[]): Promise<v
 
 test.each(releases.filter(({ level }) => level >= 5))(
   "a pool of $version restarts from its data folder with more workers",
-  async ({ version, commit }) => {
+  async ({ version, level, commit }) => {
     const home = temporaryFolder();
-    await writePool(folderOf(commit), home);
+    await writePool(folderOf(commit), level, home);
     if (process.env.RECORD === version)
       archive(home, join(checkout, "tests/releases/compatibility/fixtures", version, "pool.json.gz"));
-    await expectPool(home, 4);
+    await expectPool(home, 4, level);
   },
 );
 

@@ -91,10 +91,10 @@ test.each(releases.filter(({ level }) => level >= 2))(
 
 test.each(releases.filter(({ level }) => level >= 5))(
   "one worker opens the data folder of a pool of $version",
-  async ({ version }) => {
+  async ({ version, level }) => {
     const home = temporaryFolder();
     extract(new URL(`fixtures/${version}/pool.json.gz`, import.meta.url), home);
-    await expectPool(home, 1);
+    await expectPool(home, 1, level);
   },
 );
 

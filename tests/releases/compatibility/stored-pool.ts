@@ -45,16 +45,44 @@ export async function expectPoolEntries(worker: SharedProcess): Promise<void> {
   expect(await worker.run("return seen.warnings")).toEqual([]);
 }
 
-/** Three workers crash, so that no folder has all partitions. */
-export async function writePool(release: string, home: string): Promise<void> {
+const typed =
+  "{ at: new Date(0), big: 1n, image: Buffer.alloc(2_000, 7), map: new Map([[1, new Set([NaN])]]) }";
+const unnamedLimit = 'cache.rateLimit("ada", { limit: 3, window: "36500d", cost: 2 })';
+
+/** Stores what came with feature level 10. */
+function writeLevel10(worker: SharedProcess): Promise<void> {
+  return worker.run(`
+    await cache.set("typed", ${typed});
+    await cache.namespace("shaped", { version: 2 }).set("1", "second");
+    await ${unnamedLimit};
+    await cache.namespace("cleared").set("value", 1);
+    await cache.namespace("cleared", { evict: false }).set("exempt", 1);
+    await cache.namespace("cleared").clear();`);
+}
+
+async function expectLevel10(worker: SharedProcess): Promise<void> {
+  const found = await worker.run(`return {
+    isTyped: process.getBuiltinModule("node:util").isDeepStrictEqual(await cache.get("typed"), ${typed}),
+    shaped: await Promise.all([1, 2].map((version) => cache.namespace("shaped", { version }).get("1"))),
+    allowed: (await ${unnamedLimit}).allowed,
+    cleared: [await cache.has("cleared:value"), await cache.has("cleared:exempt")],
+  }`);
+  expect(found).toEqual({ isTyped: true, shaped: [null, "second"], allowed: false, cleared: [false, true] });
+}
+
+/** Three workers crash, so that no folder has all partitions. `level` is the feature level of the release. */
+export async function writePool(release: string, level: number, home: string): Promise<void> {
   const workers = await startPool(home, 3, release);
   await fillPool(workers[0]!);
+  if (level >= 10) await writeLevel10(workers[0]!);
   await killPool(workers);
 }
 
-export async function expectPool(home: string, length: number): Promise<void> {
+/** `level` is the one that was passed to {@link writePool}. */
+export async function expectPool(home: string, length: number, level = 0): Promise<void> {
   expect(readdirSync(join(home, "data"))).toEqual(expect.arrayContaining(["worker-2", "worker-3"]));
   const workers = await startPool(home, length);
   for (const worker of workers) await expectPoolEntries(worker);
+  if (level >= 10) await expectLevel10(workers[0]!);
   expect(await workers[0]!.run("return (await cache.status()).feature_level")).toBe(thisRelease.level);
 }
