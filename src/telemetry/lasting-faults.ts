@@ -151,6 +151,7 @@ export const lastingFaults: Partial<Record<LogEvent, LastingFault>> = {
     remedy: "Check the certificates of all processes.",
     ...loggedEachMinute,
   },
+  "peer-outdated": { code: "RINGCACHE_CLUSTER", ...loggedEachMinute },
   "peer-unknown": { code: "RINGCACHE_CLUSTER", ...loggedEachMinute },
   "clocks-differ": { code: "RINGCACHE_CLUSTER", endsWith: "clocks-differ" },
   "node-slow": { code: "RINGCACHE_CLUSTER" },

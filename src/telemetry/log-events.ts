@@ -995,6 +995,12 @@ export const logEvents = {
     fields: { peer, remote: "`host:port`", code: "error code" },
     meaning: "A peer link was closed after invalid data or a timeout. It will be reopened.",
   },
+  "peer-outdated": {
+    level: "warn",
+    fields: { peer: "its id" },
+    meaning:
+      "A node's requests were refused, because its release doesn't support the cluster's feature level. It was paused or cut off while the level rose. Upgrade it. Logged at most once a minute.",
+  },
   "peer-unknown": {
     level: "warn",
     fields: { peer: "its id" },

@@ -1,6 +1,9 @@
 /**
  * Decides whose requests this node serves: those of the processes that its own coordination store has listed. A node on
  * a copy of that store has the cluster secret and the members' addresses, but registers only in the copy.
+ *
+ * It also refuses a process that doesn't support the cluster's feature level. A client checks the level only at its start, so
+ * one that was paused or cut off while the level rose would return, and misread what the others have stored since.
  */
 
 import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
@@ -8,10 +11,10 @@ import type { PeerAccess, PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { LogThrottle } from "../../telemetry/log-throttle.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { memberOf } from "../partition-map/partition-map.ts";
+import { featureLevelOf, memberOf } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/peer-kinds.ts";
 import { isSameProcess } from "./incarnation.ts";
-import { decodeRecord } from "./member-record.ts";
+import { decodeRecord, type MemberRecord } from "./member-record.ts";
 import type { Membership } from "./membership.ts";
 
 /** How long the watch has to deliver an unknown peer's record, since a direct read may be stale. */
@@ -39,9 +42,11 @@ export class KnownPeers implements PeerAccess {
   }
 
   /** A process stays known after it has left or was fenced, because it still routes its callers' operations. */
-  knows({ id, incarnation }: PeerIdentity): boolean {
+  knows(peer: PeerIdentity): boolean {
+    const { id, incarnation } = peer;
     const { mapStore, membership } = this.#options;
     const { record, past = [] } = membership.view.get(id) ?? {};
+    if (this.#isOutdated(peer, record)) return false;
     return [record?.incarnation, memberOf(mapStore.map, id)?.incarnation, ...past].some(
       (known) => known !== undefined && isSameProcess(known, incarnation),
     );
@@ -65,21 +70,37 @@ export class KnownPeers implements PeerAccess {
     return true;
   }
 
-  async #isStored({ id, incarnation }: PeerIdentity): Promise<boolean> {
+  /** Whether the record is the peer's, and states a lower feature level than the cluster's. */
+  #isOutdated({ incarnation }: PeerIdentity, record: MemberRecord | undefined): boolean {
+    if (record?.about === undefined || !isSameProcess(record.incarnation, incarnation)) return false;
+    return record.about.level < featureLevelOf(this.#options.mapStore.map);
+  }
+
+  async #isStored(peer: PeerIdentity): Promise<boolean> {
     try {
-      const entry = await this.#options.membership.bucket.get(id);
-      return entry !== undefined && isSameProcess(decodeRecord(entry.value).incarnation, incarnation);
+      const entry = await this.#options.membership.bucket.get(peer.id);
+      if (entry === undefined) return false;
+      const record = decodeRecord(entry.value);
+      return isSameProcess(record.incarnation, peer.incarnation) && !this.#isOutdated(peer, record);
     } catch {
       return false;
     }
   }
 
-  #warn({ id }: PeerIdentity): void {
-    const { log, runtime } = this.#options;
+  #warn(peer: PeerIdentity): void {
+    const { id } = peer;
+    const { log, mapStore, membership, runtime } = this.#options;
     if (this.#logThrottle.admit(runtime.monotonicMs()) === 0) return;
-    log.warn(
-      { event: "peer-unknown", peer: id },
-      `refused the requests of ${id}, which has the cluster secret but was not found in the coordination store: it may be using a copy of the store`,
-    );
+    const record = membership.view.get(id)?.record;
+    if (this.#isOutdated(peer, record))
+      log.warn(
+        { event: "peer-outdated", peer: id },
+        `refused the requests of ${id}, because its ringcache ${record?.about?.release} doesn't support feature level ${featureLevelOf(mapStore.map)}: upgrade it`,
+      );
+    else
+      log.warn(
+        { event: "peer-unknown", peer: id },
+        `refused the requests of ${id}, which has the cluster secret but was not found in the coordination store: it may be using a copy of the store`,
+      );
   }
 }
