@@ -67,7 +67,7 @@ const standalone = [
   "tests/simulation/mutants/edits.test.ts",
   "tests/docs/recipes/recipe-coverage.test.ts",
   "tests/docs/{benchmark-page,limits,manual,reference-pages,site}.test.ts",
-  "tests/repository/{feature-cases,test-*,tidy}.test.ts",
+  "tests/repository/{every-call,feature-cases,test-*,tidy}.test.ts",
   "tests/releases/compatibility/*.test.ts",
   "tests/persistence/disk-files.test.ts",
   "tests/redis/redis-requests.test.ts",

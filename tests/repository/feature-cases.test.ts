@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 import { root, textOf } from "../../site/pages.ts";
 import { descriptions, entryDescriptions } from "../../src/http/openapi/operations.ts";
 import { commandDefinitions } from "../../src/redis/commands/index.ts";
+import { libraryMethods } from "../support/library-surface.ts";
 
 interface Benchmark {
   readonly areas: readonly { readonly name: string; readonly cases: readonly { readonly name: string }[] }[];
@@ -18,22 +19,6 @@ const caseNames = areas.flatMap(({ cases }) => cases.map(({ name }) => name));
 
 /** For each public name, the words of which a case's name must contain one. */
 type Surface = [name: string, words: string[]][];
-
-/** The exported functions, and the methods of exported classes and interfaces, except those that users implement. */
-function librarySurface(): Surface {
-  const declarations = globSync("dist/**/*.d.cts", { cwd: root }).map(textOf).join("\n");
-  const names = textOf("tests/package/public-api.txt")
-    .split("\n")
-    .filter((line) => /^\w/.test(line) && !/^(\w+(Options|Context)|Serializer|TablePool):/.test(line))
-    .flatMap((line) => {
-      const [name = "", ...members] = line.split(/:? /);
-      if (name === "default" || new RegExp(`declare function ${name}[(<]`).test(declarations)) return [name];
-      const bodies = declarations.match(new RegExp(`(class|interface) ${name}\\b.*?^}`, "gms"))?.join() ?? "";
-      const methods = members.filter((member) => new RegExp(`^\\t${member}\\??[(<]`, "m").test(bodies));
-      return methods.map((method) => `${name}.${method}`);
-    });
-  return names.map((name) => [name, [name]]);
-}
 
 function httpSurface(): Surface {
   const entries = Object.keys(entryDescriptions).map((method) => `${method} /entries`);
@@ -59,7 +44,11 @@ function hasCase(word: string): boolean {
 }
 
 test("every public method, HTTP route and family of Redis commands has a case, or a reason for having none", async () => {
-  const surface = [...librarySurface(), ...httpSurface(), ...(await redisSurface())];
+  const surface = [
+    ...libraryMethods().map((name): Surface[0] => [name, [name]]),
+    ...httpSurface(),
+    ...(await redisSurface()),
+  ];
   const missing = surface.filter(([, words]) => !words.some(hasCase)).map(([name]) => name);
   const excused = Object.values(untimed).flatMap((lines) => lines.flatMap((line) => line.split(" ")));
   expect(surface.map(([name]) => name)).toEqual(expect.arrayContaining(["Cache.get", "/get", "hashes"]));

@@ -9,10 +9,12 @@
  * - `--applications`, `--nested`, `--order`, `--watchers`, `--operator` and `--transactions` simulate library applications,
  *   nested loads, the order of invalidations, watchers, operator mistakes or cross-slot Redis commands instead.
  * - `--state` simulates applications whose hooks load and save state, and `--backed` those with a backed cache.
+ * - `--calls` simulates applications that call every method of the library and its adapters.
  * - `--deployments` enumerates the ways of replacing an application's instances; seeds 1 to 4,608 cover them all.
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
+import { CallWorld } from "./calls/call-world.ts";
 import { describeOperation } from "./checks/linearizability.ts";
 import { type ProfileName, profiles } from "./faults/profiles.ts";
 import { type Fault, formatSchedule, parseSchedule } from "./faults/schedule.ts";
@@ -50,6 +52,7 @@ const { values } = parseArgs({
     profile: { type: "string", default: "everything" },
     plant: { type: "string" },
     applications: { type: "boolean", default: false },
+    calls: { type: "boolean", default: false },
     nested: { type: "boolean", default: false },
     order: { type: "boolean", default: false },
     watchers: { type: "boolean", default: false },
@@ -179,6 +182,7 @@ if (values.worker) {
   const World =
     (values.applications && AppWorld) ||
     (values.deployments && DeploymentWorld) ||
+    (values.calls && CallWorld) ||
     (values.nested && NestedWorld) ||
     (values.order && OrderWorld) ||
     (values.backed && BackedWorld) ||

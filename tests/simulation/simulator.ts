@@ -5,6 +5,7 @@
 
 export { PeerHeartbeats } from "../../src/ring/health/peer-heartbeats.ts";
 export { Owner } from "../support/ring/owner.ts";
+export { CallWorld } from "./calls/call-world.ts";
 export { everything, type ProfileName, profiles } from "./faults/profiles.ts";
 export { activeMutant } from "./mutants/active.ts";
 export { disableDiagnostics } from "./pool.ts";

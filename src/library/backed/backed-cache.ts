@@ -19,6 +19,7 @@ import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { jsonSerializer } from "../encoding/serializers.ts";
 import { type CallOptions, checkCall } from "../options/calls.ts";
+import { BulkCall } from "../requests/bulk-call.ts";
 import { inChunks } from "../requests/chunks.ts";
 import { type Negative, negative, type ReadRules, read } from "../requests/reading.ts";
 import type { Scope } from "../requests/scope.ts";
@@ -102,7 +103,10 @@ export class BackedCache<V = unknown> {
     if (preparing !== undefined) await preparing;
     const results = new BackedResults<V>();
     const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
-    await inChunks(new Set(keys), { signal: call?.signal }, (chunk) => this.#getChunk(chunk, limit, results));
+    const bulk = new BulkCall(this.#scope, limit);
+    await inChunks(new Set(keys), { signal: call?.signal }, (chunk) =>
+      this.#getChunk(chunk, bulk, limit, results),
+    );
     requireComplete(results, "getMany");
     return results;
   }
@@ -333,6 +337,7 @@ export class BackedCache<V = unknown> {
   /** Reads all keys, loads the misses together, and adds each key's value or error to `results`. */
   async #getChunk(
     keys: readonly BackedKey[],
+    bulk: BulkCall,
     call: CallOptions | undefined,
     results: Results<V>,
   ): Promise<void> {
@@ -340,7 +345,7 @@ export class BackedCache<V = unknown> {
     const reads = await Promise.allSettled(
       keys.map(async (key) => {
         const name = scope.nameOf(key);
-        return { name, value: await this.#read(name, call) };
+        return { name, value: await bulk.attempt(scope.key(name), (limits) => this.#read(name, limits)) };
       }),
     );
     const misses = reads.flatMap((one) =>

@@ -4,8 +4,9 @@ import { types } from "node:util";
 import { invariant } from "../../base/invariant.ts";
 import type { Put } from "../../engine/operations/types/entries.ts";
 import { onAbort } from "../options/abort-listeners.ts";
-import { abortedError, type CallOptions } from "../options/calls.ts";
+import { abortedError } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
+import type { Limits } from "../requests/send.ts";
 
 export type Next<V> = (value: V | undefined) => V | undefined | PromiseLike<V | undefined>;
 
@@ -45,7 +46,9 @@ export class UpdateCall<V> {
   readonly put: Put;
   readonly options: SetOptions | undefined;
   /** The timeout of the call's requests. Other calls may share those requests, so they don't get the caller's signal. */
-  readonly limit: CallOptions | undefined;
+  limit: Limits | undefined;
+  /** When the call last joined a queue, on the monotonic clock. */
+  queuedAtMs = 0;
   /** The caller's async context, in which the callback runs. */
   readonly context: AsyncResource = new AsyncResource("ringcache.update");
   readonly result: Promise<V | undefined>;
@@ -74,7 +77,7 @@ export class UpdateCall<V> {
     this.next = next;
     this.put = put;
     this.options = options;
-    this.limit = options?.timeout === undefined ? undefined : { timeout: options.timeout };
+    this.limit = limitOf(options);
     this.callbackKind = types.isAsyncFunction(next) ? "async" : "sync";
     this.result = new Promise((resolve, reject) => {
       this.#resolve = resolve;
@@ -131,6 +134,7 @@ export class UpdateCall<V> {
   /** Counts an attempt that has stored nothing for this call. */
   loseAttempt(hadTurn: boolean): void {
     if (this.#state === "writing") this.#state = "pending";
+    this.limit = limitOf(this.options);
     this.attempts++;
     if (hadTurn) this.lostTurns++;
   }
@@ -153,4 +157,8 @@ export class UpdateCall<V> {
     if (!this.isEnded) this.#unsubscribe?.();
     this.#state = "ended";
   }
+}
+
+function limitOf(options: SetOptions | undefined): Limits | undefined {
+  return options?.timeout === undefined ? undefined : { timeout: options.timeout };
 }

@@ -21,6 +21,7 @@ import { throwIfAborted, timeoutMsOf } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
 import { recordRead } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
+import { restOf } from "../requests/send.ts";
 import { Attempt, type Backing, hasTurns } from "./attempt.ts";
 import { type Next, UpdateCall } from "./update-call.ts";
 
@@ -87,8 +88,9 @@ export class Updates<V> {
     }
     const id = call.queueId;
     const queue = this.#queues.get(id);
-    if (queue === undefined) void this.#serve(id, [call]);
-    else queue.push(call);
+    if (queue === undefined) return void this.#serve(id, [call]);
+    call.queuedAtMs = this.#scope.host.runtime.monotonicMs();
+    queue.push(call);
   }
 
   /** Whether the call's next attempt is optimistic, and runs beside the queue. */
@@ -118,6 +120,8 @@ export class Updates<V> {
    */
   #attempt(queue: UpdateCall<V>[], takesTurn: boolean): Promise<void> {
     const attempt = new Attempt(this.#scope, this.#backing, queue);
+    const { host } = this.#scope;
+    const startMs = host.runtime.monotonicMs();
     return new Promise((resolve) => {
       const ended = (): void => {
         if (attempt.isContended) this.#noteContention(attempt.calls[0]!);
@@ -127,9 +131,12 @@ export class Updates<V> {
       const failed = (error: unknown): void => {
         attempt.releaseTurn();
         for (const call of attempt.calls) call.fail(error);
-        // The waiting calls race, because in an outage each attempt in line would add another timeout to the last
-        // call's wait.
-        for (const call of queue.splice(0)) void this.#attempt([call], false);
+        // The waiting calls race with the rest of their deadlines, because in an outage each attempt in line would add
+        // another timeout to the last call's wait.
+        for (const call of queue.splice(0)) {
+          call.limit = restOf(host, call.limit, Math.max(call.queuedAtMs, startMs));
+          void this.#attempt([call], false);
+        }
         resolve();
       };
       attempt.run(takesTurn, resolve).then(ended, failed);

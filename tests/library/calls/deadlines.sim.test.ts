@@ -1,5 +1,7 @@
 /** Calls that wait for several things in turn still end by one deadline. All times are simulated. */
 import { describe, expect, test } from "vitest";
+import { backedCache } from "../../../src/adapters/store.ts";
+import type { Cache } from "../../../src/library/cache.ts";
 import { defaultTiming } from "../../simulation/cluster.ts";
 import { placements, quietCluster } from "../../simulation/quiet-cluster.ts";
 
@@ -55,6 +57,25 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     const limited = await endsOf(keys.map((key) => caches[0].delete(key, { timeout: "100ms" })));
     const { ms, codes } = await endsOf(calls);
     expect([limited.ms < 150, ms < 6_300, codes]).toEqual([true, true, ["DEADLINE_EXCEEDED"]]);
+  });
+
+  test("an update that waits behind a failing one ends by its own deadline", async () => {
+    const { caches, endsOf, hang, nodes, wait } = await start(2, threads);
+    hang(nodes[1]!);
+    const updateAll = () => keysOf(8).map((key) => caches[0].update(key, () => key));
+    const first = Promise.allSettled(updateAll());
+    await wait(100);
+    expect((await endsOf([...updateAll(), first])).ms).toBeLessThan(6_700);
+  });
+
+  test("getMany of a backed cache takes one deadline for all its chunks", async () => {
+    const { cluster, endsOf, hang, nodes, wait } = await start(2, threads);
+    const client = cluster.start("c1", "client");
+    await wait(3_000);
+    const rows = backedCache(client.library as Cache, "rows", { load: () => new Map() });
+    hang(...nodes);
+    const { ms, codes } = await endsOf([rows.getMany(keysOf(2_000))]);
+    expect([ms < 6_300, codes]).toEqual([true, ["DEADLINE_EXCEEDED"]]);
   });
 
   test.each(["getMany", "setMany", "deleteMany"] as const)(

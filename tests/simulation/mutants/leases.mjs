@@ -69,6 +69,15 @@ export const leases = {
   ],
   /** A write overtakes the caller's read that waits for its lease. */
   overtakeLapsedHit: [{ file: "library/near/lapsed-hits.ts", within: "precede", becomes: "" }],
+  /** A bulk read that has waited for its lease is queued in a chunk that has ended, and never sent. */
+  queueInEndedChunk: [
+    { file: "library/requests/reading.ts", code: "rules.afterWait ?? rules", becomes: "rules" },
+    {
+      file: "library/requests/key-chunk.ts",
+      code: 'invariant(index !== undefined, "an operation was queued after its key had been added");',
+      becomes: "if (index === undefined) return new Promise(() => {});",
+    },
+  ],
   /** An owner shows that an entry is gone before the marker is committed. */
   readPastMarker: [
     {

@@ -13,6 +13,7 @@ import {
   AppWorld,
   activeMutant,
   BackedWorld,
+  CallWorld,
   DeploymentWorld,
   DiskWorld,
   disableDiagnostics,
@@ -40,6 +41,7 @@ type World =
   | ProfileName
   | "applications"
   | "backed"
+  | "calls"
   | "nested"
   | "order"
   | "state"
@@ -123,6 +125,7 @@ const bugs: Record<Bug, Found> = {
   hedgeOvertakesMarker: { profile: "lease races", seeds: 120, first: 8 },
   hedgeAfterLaterWrite: { profile: "lease races", seeds: 120, first: 9 },
   keepLateToken: { profile: "lease races", seeds: 120, first: 10 },
+  queueInEndedChunk: { profile: "calls", seeds: 20 },
   overtakeLapsedHit: { profile: "lease races", seeds: 120, first: 11 },
   readPastMarker: { profile: "lease races", seeds: 120, first: 12 },
   acceptOldToken: { profile: "applications", seeds: 10 },
@@ -222,6 +225,7 @@ async function fails(profile: World, seed: number): Promise<boolean> {
   }
   if (profile === "applications") return (await new AppWorld(seed).run()).length > 0;
   if (profile === "backed") return (await new BackedWorld(seed).run()).length > 0;
+  if (profile === "calls") return (await new CallWorld(seed).run()).length > 0;
   if (profile === "nested") return (await new NestedWorld(seed).run()).length > 0;
   if (profile === "order") return (await new OrderWorld(seed).run()).length > 0;
   if (profile === "state") return (await new StateWorld(seed).run()).length > 0;
