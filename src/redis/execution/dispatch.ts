@@ -51,7 +51,6 @@ export function isUnrestricted({
 
 /** Whether the parsed request of a restricted session may join a batch. If not, it is dispatched alone, and refused there. */
 export function isAdmitted(session: Session, parser: RequestParser): boolean {
-  if (parser.argc > argumentsMax) return false;
   const args = parser.args();
   const spec = commandOf(session.context.commands, args);
   if (typeof spec === "string" || !(spec.hasKeys || spec.order === "after")) return false;

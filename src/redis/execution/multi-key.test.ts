@@ -1,5 +1,6 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { askRedis as ask, startRedisNode } from "../../../tests/support/redis/node.ts";
+import { RequestParser } from "../resp/parser.ts";
 
 const count = 10_000;
 const keys = Array.from({ length: count }, (_, i) => `key:${i}`);
@@ -25,4 +26,25 @@ test.each([
   expect(replies).toEqual([
     ...[":1", ":0", `:${count + 1}`, "+OK", `*${count + 1}`, ...values, "$-1", `:${count}`, ":0"],
   ]);
+});
+
+test("the arguments of a request that fills the buffers are created once, in chunks", async () => {
+  const { port } = await startRedisNode({ partitions: 16 });
+  const many = Array.from({ length: 150_000 }, (_, i) => `key:${i}`);
+  const stored = many.slice(0, 75_000);
+  const { args } = RequestParser.prototype;
+  let createdMax = 0;
+  const spy = vi.spyOn(RequestParser.prototype, "args").mockImplementation(function (this: RequestParser) {
+    createdMax = Math.max(createdMax, this.argc);
+    return args.call(this);
+  });
+  onTestFinished(() => spy.mockRestore());
+  const requests = [
+    ["MSET", ...stored.flatMap((key) => [key, "1"])],
+    ["DEL", ...stored],
+    ["EXISTS", ...many],
+    ["PING"],
+  ];
+  expect(await ask(port, requests)).toEqual(["+OK", ":75000", ":0", "+PONG"]);
+  expect(createdMax).toBeLessThan(100);
 });

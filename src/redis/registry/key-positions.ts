@@ -23,15 +23,19 @@ export function positionsOf(
   args: readonly Buffer[],
 ): number[] | undefined {
   const [a, b, c] = numbers;
-  const positions: number[] = [];
   if (kind === "keynum") {
     const digits = args[index + a];
     const count = digits === undefined ? Number.NaN : smallIntegerAt(digits, 0, digits.length);
     if (!(count >= 0 && index + b + (count - 1) * c < args.length)) return undefined;
-    for (let i = 0; i < count; i++) positions.push(index + b + i * c);
-    return positions;
+    return sequence(index + b, count, c);
   }
-  const last = a < 0 ? args.length + a : index + a;
-  for (let i = index; i <= last && i < args.length; i += b) positions.push(i);
+  const last = Math.min(a < 0 ? args.length + a : index + a, args.length - 1);
+  return sequence(index, last < index ? 0 : Math.floor((last - index) / b) + 1, b);
+}
+
+/** Allocated at once, because growing the list of a request with 100,000 keys would delay other clients. */
+function sequence(first: number, count: number, step: number): number[] {
+  const positions = new Array<number>(count);
+  for (let i = 0; i < count; i++) positions[i] = first + i * step;
   return positions;
 }

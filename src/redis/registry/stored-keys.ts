@@ -23,6 +23,7 @@ export function copyDatabases(args: readonly Buffer[]): Buffer[] {
 /** Returns an error message if one of the client's keys can't be stored. */
 export function keysRefusal(spec: CommandSpec, args: readonly Buffer[]): string | undefined {
   if (spec.onlyKey > 0) return keyRefusal(args[spec.onlyKey]!);
+  if (!args.some(keyRefusal)) return undefined;
   // An invalid key count is reported by the handler.
   for (const i of keyPositions(spec, args) ?? []) {
     const refused = keyRefusal(args[i]!);

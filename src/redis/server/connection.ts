@@ -15,6 +15,7 @@ import type { User } from "../../users/user.ts";
 import type { Call, Caller, Handlers } from "../execution/call.ts";
 import { noteSelection } from "../execution/database.ts";
 import {
+  argumentsMax,
   closeIfHttp,
   commandOf,
   isAdmitted,
@@ -228,7 +229,10 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
     const { intake, context } = this;
     this.#wasIdle = this.#calls.length === 0 && this.out.size === 0;
     if (this.#processing || this.#ending || !this.isPlain || !this.mayBatch) return false;
-    if (this.#held !== undefined && this.#plan(batch, this.#held.sent) !== Taken.yes) return false;
+    // A request with many arguments is offered in each tick until it runs, so the refusal must not depend on reading them.
+    const held = this.#held?.sent;
+    if (held !== undefined && (held.length > argumentsMax || this.#plan(batch, held) !== Taken.yes))
+      return false;
     this.#held = undefined;
     for (let args = intake.nextReturned; args !== undefined; args = intake.nextReturned) {
       const taken = this.#plan(batch, args);
@@ -239,7 +243,7 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
     const needsCheck = !isUnrestricted(this);
     const hasLeft = this.socket.hasLeft === true;
     for (let parser = intake.peek(); parser !== undefined; parser = intake.peek()) {
-      if (needsCheck && !isAdmitted(this, parser)) return false;
+      if (parser.argc > argumentsMax || (needsCheck && !isAdmitted(this, parser))) return false;
       if (hasLeft && isReadOnly(context.commands.find(parser.arg(0)))) return false;
       const taken = this.#take(batch, parser);
       if (taken !== Taken.yes) return taken === Taken.full;

@@ -18,7 +18,7 @@ import { hasPrefix, storedKey } from "../../storage/databases.ts";
 import { Key } from "../../storage/span.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 import { mgetNow } from "../commands/data/mget.ts";
-import { admissionError, argumentsMax, commandOf, mayPostpone } from "../execution/dispatch.ts";
+import { admissionError, commandOf, mayPostpone } from "../execution/dispatch.ts";
 import type { Plan } from "../execution/plan.ts";
 import type { ReplyGroup } from "../execution/reply-group.ts";
 import { planOf, writeReply } from "../execution/reply-plan.ts";
@@ -186,7 +186,7 @@ export class RequestBatch {
   /** Adds the parser's current request if it can be batched. */
   take(connection: Requester, parser: RequestParser): Taken {
     const { argc } = parser;
-    if (parser.isInline || argc < 2 || argc > argumentsMax) return Taken.no;
+    if (parser.isInline || argc < 2) return Taken.no;
     if (this.#isFull) return Taken.full;
     const { buffer } = parser;
     const fast = fastCommandOf(buffer, parser.from(0), parser.to(0));
