@@ -228,7 +228,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     expect([await first.release(), await first.renew()]).toEqual([false, false]);
     // Simulates a renewal whose response was lost: the version changes without the holder's knowledge.
     const touch = operation(Code.expire, [Buffer.from("lock:job")], { expiry: fromNow(300_000) });
-    const { handle } = Object(a)[queryBackendMethod](9).host;
+    const { handle } = Object(a)[queryBackendMethod](Infinity).host;
     await new Promise((resolve) => handle.execute(touch, resolve));
     expect(await second.release()).toBe(true);
     expect(await a!.has("lock:job")).toBe(false);

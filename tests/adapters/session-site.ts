@@ -141,7 +141,7 @@ export function sessionEntriesOf(cache: Cache): Cache {
 
 /** The same test cache as another process sees it, which has no session store yet. */
 export function inOtherProcess(cache: Cache): Cache {
-  const host = new Host(Object(cache)[queryBackendMethod](9).host.handle);
+  const host = new Host(Object(cache)[queryBackendMethod](Infinity).host.handle);
   host.stopDeferring();
   return new Cache(host, { codec: new Codec({}) });
 }

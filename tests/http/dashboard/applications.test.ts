@@ -141,7 +141,7 @@ test("the dashboard sums the SQL statements of createCache and sharedCache, and 
           tables,
         },
       ];
-      const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")](9);
+      const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")](Infinity);
       host.queryCaches.add({ status: () => ({ statements, warnings: [] }), close() {} });
     });
   await expect

@@ -135,7 +135,7 @@ test("a query cache's panel and warnings come and go with it, and long lists lea
         misses: { "first call": 3, "invalidated by <img>.price": 12 },
       })),
     };
-    const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")](9);
+    const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")](Infinity);
     host.queryCaches.add({ status: () => figures, close() {} });
   });
   await page.locator("#answer").waitFor();
@@ -168,7 +168,9 @@ test("a query cache's panel and warnings come and go with it, and long lists lea
   await expect.poll(() => page.evaluate("document.documentElement.scrollWidth")).toBe(390);
   await watched.screenshot("queries-phone");
 
-  await one.run((cache) => Object(cache)[Symbol.for("ringcache.queryBackend")](9).host.queryCaches.clear());
+  await one.run((cache) =>
+    Object(cache)[Symbol.for("ringcache.queryBackend")](Infinity).host.queryCaches.clear(),
+  );
   await page.locator("#queries").waitFor({ state: "hidden" });
   await page.locator("#health.good").waitFor();
 });

@@ -43,7 +43,9 @@ export async function attach(
   liftBudget();
   const defaults = { url: ofNewProcess(shop.urlFor()), tables: ["products", "categories"], maxLag: "1h" };
   const queries = queryCache(shop.cache, { ...defaults, ...options } as QueryCacheOptions);
-  const engine = [...Object(shop.cache)[Symbol.for("ringcache.queryBackend")](9).host.queryCaches].at(-1);
+  const engine = [...Object(shop.cache)[Symbol.for("ringcache.queryBackend")](Infinity).host.queryCaches].at(
+    -1,
+  );
   /** Ends a window of `tables: "auto"`. */
   const review = (): Promise<void> => engine.parts.installer.review();
   if (options.tables !== "auto") await queries.install();
