@@ -1,6 +1,7 @@
 /** `ringcache/store`: a cache in front of the application's database. */
 import { RingcacheError } from "../base/errors.ts";
 import { described } from "../config/options.ts";
+import { oldestPeer } from "../config/release.ts";
 import { type BackedCache, backedCacheMethod } from "../library/backed/backed-cache.ts";
 import type { BackedCacheOptions } from "../library/backed/options.ts";
 import type { Cache } from "../library/cache.ts";
@@ -36,6 +37,6 @@ export function backedCache<V = unknown>(
 ): BackedCache<V> {
   const backed = (cache as Backable<V> | undefined)?.[backedCacheMethod]?.(name, options);
   if (backed !== undefined) return backed;
-  const message = `backedCache needs a cache of release 0.9.0 or later, not ${described(cache)}`;
+  const message = `backedCache needs a cache of release ${oldestPeer.release} or later, not ${described(cache)}`;
   throw new RingcacheError("OPTION_INVALID", message);
 }

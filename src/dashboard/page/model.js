@@ -119,7 +119,7 @@ export class Model {
     this.warnings = state.warnings;
     assignIdentities(map.members.map(({ id: name }) => name));
     this.#advance();
-    backfill(this.hitRatios, state.hit_ratios ?? []);
+    backfill(this.hitRatios, state.hit_ratios);
     for (const [node, columns] of Object.entries(state.histories)) {
       const memoryMax = state.samples[node]?.memory_max_bytes ?? 0;
       const own = this.#historyOf(node);
