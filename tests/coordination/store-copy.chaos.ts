@@ -125,10 +125,11 @@ test("a database restored from pg_dump starts a cache of its own", async () => {
   expect(await production.run("return cache.get('key:0')")).toBe(0);
 });
 
-// A client has no use for the members of 0.4.0, and waits for others.
+// A client has no use for members that are too old, and waits for others.
 test.for([
   { release: "0.4.0", commit: "d10a94fb", ids: ["node-1", "node-2"] },
-  { release: "0.9.0", commit: "d621e8ac", ids: ["node-1", "node-2", "client"] },
+  { release: "0.9.0", commit: "d621e8ac", ids: ["node-1", "node-2"] },
+  { release: "0.10.0", commit: "bc2cc135", ids: ["node-1", "node-2", "client"] },
 ])("servers on a copy of the store of a $release cluster refuse to start", async ({ commit, ids }) => {
   const { url, copy } = await stores.folder();
   const cluster = processes(url);

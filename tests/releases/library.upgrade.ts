@@ -3,14 +3,12 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { ThreadsApp } from "../library/lifecycle/threads-app.ts";
-import { ask } from "../support/command.ts";
-import { Cluster, NodeProcess } from "../support/processes/node-process.ts";
+import { Cluster } from "../support/processes/node-process.ts";
 import { startNatsServer } from "../support/servers/nats.ts";
 import { folder } from "../support/servers/test-store.ts";
 import { SharedProcess } from "../support/shared-process.ts";
-import { checkout, ringcache } from "./compatibility/dev-cluster.ts";
 import { folderOf, lastRelease, prebuild, programOf } from "./releases.ts";
 
 prebuild(lastRelease.commit);
@@ -86,7 +84,7 @@ test("invalidations reach the near caches of both releases, and entries taken ov
   expect(await count(client)).toBe(1);
 });
 
-test("a successor of the last release's owner outwaits its leases, and near caches return with the upgrade", async () => {
+test("a successor of the last release's owner ends the near-cache reads of both releases", async () => {
   const nats = await startNatsServer();
   const cluster = new Cluster(nats.url, ["--partitions", "8"]);
   onTestFinished(() => cluster.end().then(() => nats.stop()));
@@ -103,32 +101,29 @@ test("a successor of the last release's owner outwaits its leases, and near cach
   const write = (value: number) => member.run(`await cache.setMany(${list}.map((key) => [key, ${value}]))`);
   const peeked = `return ${list}.flatMap((key) => cache.peek(key) ?? [])`;
   await write(1);
-  await expect.poll(() => oldClient.readRepeatedly(keys).then(() => oldClient.run(peeked))).toContain(1);
-  // It then reads before it has handled any message.
-  oldClient.signal("SIGSTOP");
+  for (const reader of [oldClient, client]) await reader.cacheNear(keys);
+  // They then read before they have handled any message.
+  for (const reader of [oldClient, client]) reader.signal("SIGSTOP");
   await old.kill();
   await write(2);
-  const found = oldClient.run(peeked);
-  oldClient.signal("SIGCONT");
-  expect(await found).not.toContain(1);
-  expect(await oldClient.run(`return [...(await cache.getMany(${list})).values()]`)).toEqual(each(2));
-  await oldClient.run("await cache.close()");
-  await vi.waitFor(() => ringcache(checkout, ["upgrade", "--finish", "--coordination", nats.url]), 30_000);
+  for (const reader of [oldClient, client]) {
+    const found = reader.run(peeked);
+    reader.signal("SIGCONT");
+    expect(await found).not.toContain(1);
+    // In 0.10.0, `getMany` may never settle after the read lease has lapsed.
+    expect(await reader.run(`return Promise.all(${list}.map((key) => cache.get(key)))`)).toEqual(each(2));
+  }
   await client.cacheNear(keys);
   await write(3);
   expect(await client.run(`return [...(await cache.getMany(${list})).values()]`)).toEqual(each(3));
 });
 
-test("the last release reads typed values as JSON, and a mixed cluster clears the values of both", async () => {
+test("both releases read typed values, and a mixed cluster clears the values of both", async () => {
   const { old, member, oldClient, client } = await mixedCluster();
   const row = "{ at: new Date(0), hash: Buffer.of(1), score: NaN }";
   await member.run(`await Promise.all(${list}.map((key) => cache.set(key, ${row})))`);
-  const read = `return Promise.all(${list}.map((key) => cache.get(key)))`;
-  const json = { at: "1970-01-01T00:00:00.000Z", hash: { type: "Buffer", data: [1] }, score: null };
-  expect(await oldClient.run(read)).toEqual(each(json));
-  expect(
-    await client.run(`return Promise.all(${list}.map(async (key) => (await cache.get(key)).at.getTime()))`),
-  ).toEqual(each(0));
+  const read = `return Promise.all(${list}.map((key) => cache.get(key).then(({ at, hash, score }) => [at.getTime(), hash[0], String(score)])))`;
+  for (const child of [oldClient, client]) expect(await child.run(read)).toEqual(each([0, 1, "NaN"]));
   await old.run(`await cache.set("old", 1); await cache.lock("job", { ttl: "1h" })`);
   await member.run(
     `await Promise.all(${list}.map((key) => cache.increment("count " + key))); await cache.clear()`,
@@ -137,7 +132,7 @@ test("the last release reads typed values as JSON, and a mixed cluster clears th
   expect(await client.run('return (await cache.lock("job", { ttl: "1h" })) === undefined')).toBe(true);
 });
 
-test("the last release reads large bytes as a list", async () => {
+test("both releases read and compare large bytes", async () => {
   const { old, member, oldClient, client } = await mixedCluster();
   await client.run('await cache.set("image", Buffer.alloc(2_000, 7))');
   expect(await oldClient.run('return cache.get("image")')).toEqual(Buffer.alloc(2_000, 7).toJSON());
@@ -175,7 +170,7 @@ test("contended updates with slow callbacks in both releases all count", async (
   expect(await client.run(`return Promise.all(${list}.map((key) => cache.get(key)))`)).toEqual(each(16));
 });
 
-test("a backed cache's versions rise through a rolling upgrade, and its new methods work on the last release's partitions", async () => {
+test("a backed cache's versions rise through a rolling upgrade, and `forget` and `clear` work on the last release's partitions", async () => {
   const { old, oldClient, member, client, all } = await mixedCluster();
   const define = `
     const { backedCache } = await import("ringcache/store");
@@ -193,12 +188,6 @@ test("a backed cache's versions rise through a rolling upgrade, and its new meth
   expect(await old.run(`return (await rows.getMany(${list})).size`)).toBe(0);
   rounds.push(await versionsIn(member));
   for (const child of [oldClient, old]) await child.run("await cache.close()");
-  const { coordination } = JSON.parse(await member.run("return process.argv[2]"));
-  const server = new NodeProcess({ node: "server", nats: coordination, args: ["--partitions", "8"] });
-  onTestFinished(async () => void (await server.kill()));
-  const url = `http://127.0.0.1:${(await server.serving()).httpPort}`;
-  await expect.poll(async () => (await ask(["upgrade", "--finish", "--url", url])).code).toBe(0);
-  await expect.poll(() => member.run("return (await cache.status()).feature_level")).toBe(10);
   rounds.push(await versionsIn(client));
   for (const [i] of keys.entries()) {
     const versions = rounds.map((round) => round[i]!);
@@ -223,8 +212,9 @@ test("both releases count in the same rate-limit windows, exactly and with a tol
     expect(await allowed(child, 10, { limit: 1_000, tolerance: 0.1 })).toEqual(each(10));
     await child.run("await cache.close()");
   }
-  const counts = `return Promise.all(${list}.map((key) => cache.get("rate-limit:3600000:" + key)))`;
-  expect(await old.run(counts)).toEqual(each(80));
+  const counts = (limit: number) =>
+    old.run(`return Promise.all(${list}.map((key) => cache.get("rate-limit:3600000;${limit}:" + key)))`);
+  expect([await counts(50), await counts(1_000)]).toEqual([each(50), each(20)]);
 });
 
 test("the stores of express-rate-limit in both releases count, refund and reset together", async () => {
@@ -337,12 +327,10 @@ test("a waiter of the last release runs its own factory after this release's has
   expect([await failing, await waiting]).toEqual(["FACTORY_FAILED", "own"]);
 });
 
-test("both releases share a named rate limit, whose cost needs the upgrade to be finished", async () => {
-  const { all, member } = await mixedCluster();
-  const call = (more = "") =>
-    `return cache.rateLimit("alice", { name: "login", limit: 3, window: "1h"${more} })`;
+test("both releases share a named rate limit, and count the cost of a call", async () => {
+  const { all } = await mixedCluster();
+  const call = 'return cache.rateLimit("alice", { name: "login", limit: 7, window: "1h", cost: 2 })';
   const allowed = [];
-  for (const child of all) allowed.push((await child.run<{ allowed: boolean }>(call())).allowed);
+  for (const child of all) allowed.push((await child.run<{ allowed: boolean }>(call)).allowed);
   expect(allowed).toEqual([true, true, true, false]);
-  await expect(member.run(call(", cost: 2"))).rejects.toMatchObject({ code: "UPGRADE_INCOMPLETE" });
 });

@@ -8,7 +8,7 @@ import { adviceIn, ringcache } from "../support/processes/deployment.ts";
 import { Cluster, type NodeProcess, settled } from "../support/processes/node-process.ts";
 import { type Backend, folder, nats, postgres } from "../support/servers/test-store.ts";
 import { temporaryFolder } from "./compatibility/stored-cluster.ts";
-import { lastRelease, programOf, releases } from "./releases.ts";
+import { lastRelease, programOf, releases, tooOldRelease } from "./releases.ts";
 
 const older = releases.slice(0, -1);
 const ids = ["node-1", "node-2"];
@@ -72,19 +72,19 @@ test.each([
 );
 
 test("a member that was only paused is fenced, and can't rejoin", async () => {
-  const { spawn, nodes } = await deploy(releases[7]);
+  const { spawn, nodes } = await deploy(tooOldRelease);
   const [paused, stopped] = nodes;
   paused.signal("SIGSTOP");
   await stopped.kill();
   const node = await spawn("node-2").serving();
   paused.signal("SIGCONT");
   const { msg } = await node.logged("member-refused", 30_000, ({ member }) => member === paused.id);
-  expect(msg).toContain("it runs ringcache 0.8.0");
+  expect(msg).toContain(`it runs ringcache ${tooOldRelease.version}`);
   await expectEntries(node, 1);
 });
 
 test("a command doesn't raise the level of a cluster that has crashed", async () => {
-  const { cluster, store, old, spawn } = await deploy(releases[7]);
+  const { cluster, store, old, spawn } = await deploy(tooOldRelease);
   await cluster.end();
   expect((await ringcache("status", "--coordination", store.url, "--timeout", "8s")).code).toBe(1);
   await expectEntries(await spawn("node-1", { script: old }).serving(), 1);

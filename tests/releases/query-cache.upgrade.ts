@@ -19,9 +19,9 @@ import type { Program } from "../support/processes/node-process.ts";
 import { password } from "../support/servers/postgres.ts";
 import { SharedProcess } from "../support/shared-process.ts";
 import { installBuild } from "../support/upstream.ts";
-import { folderOf, lastRelease, prebuild, programOf } from "./releases.ts";
+import { folderOf, lastRelease, prebuild, programOf, tooOldRelease } from "./releases.ts";
 
-prebuild(lastRelease.commit, "9beead67");
+prebuild(lastRelease.commit, tooOldRelease.commit, "9beead67");
 
 const { empty } = useServer();
 
@@ -36,11 +36,12 @@ const installation = `
 
 const coordinationOf = (shop: Shop): string => `${shop.urlFor()}?ringcache_schema=coordination`;
 
+type Release = { readonly commit: string } | "current";
 type Instance = Awaited<ReturnType<typeof start>>;
 
 /** Starts a process as the guide does. Its `maxLag` is so long that only a write or `sync()` ends a result. */
-async function start(shop: Shop, release: "old" | "current", choice: object = { tables: ["products"] }) {
-  const folder = release === "old" ? folderOf(lastRelease.commit) : undefined;
+async function start(shop: Shop, release: Release, choice: object = { tables: ["products"] }) {
+  const folder = release === "current" ? undefined : folderOf(release.commit);
   const child = new SharedProcess({ coordination: coordinationOf(shop), partitions: 8 }, undefined, folder);
   onTestFinished(async () => void (await child.kill()));
   await child.ready();
@@ -78,7 +79,7 @@ async function expectWritesSeen(shop: Shop, instances: readonly Instance[]): Pro
 
 test("attached processes see each other's writes through an upgrade, which changes no database object", async () => {
   const shop = await empty();
-  const instances = await Promise.all([0, 1, 2].map(() => start(shop, "old")));
+  const instances = await Promise.all([0, 1, 2].map(() => start(shop, lastRelease)));
   const installed = await shop.sql(installation);
   const during = async (change: Promise<unknown>, running: readonly Instance[]): Promise<void> => {
     let isOver = false;
@@ -89,7 +90,7 @@ test("attached processes see each other's writes through an upgrade, which chang
     await expectWritesSeen(shop, instances);
   };
 
-  const replace = async (i: number, release: "old" | "current"): Promise<void> => {
+  const replace = async (i: number, release: Release): Promise<void> => {
     const { child } = instances[i]!;
     child.signal("SIGTERM");
     await child.exited;
@@ -98,7 +99,7 @@ test("attached processes see each other's writes through an upgrade, which chang
   // The second step is a rollback.
   for (const [i, release] of [
     [0, "current"],
-    [0, "old"],
+    [0, lastRelease],
     [0, "current"],
     [1, "current"],
     [2, "current"],
@@ -255,20 +256,23 @@ test("triggers that are added again stay until their ban has ended, and the prun
   expect(await bans()).toEqual(ban);
 });
 
-test("a table in the ledger's except of the last release gets no triggers", async () => {
-  const shop = await empty();
-  const old = await start(shop, "old", { tables: "auto", except: ["categories"] });
-  await old.warm();
-  const excepts = async () => (await ledgerOf(shop)).flatMap(({ except }) => except);
-  await expect.poll(excepts).toEqual([{ relation: "categories" }]);
-  await old.child.kill();
-  const app = await attach(shop, { tables: "auto" });
-  await expect
-    .poll(() => app.rows("TABLE categories").then(app.reasons))
-    .toContain("public.categories is in the except of another process");
-  await app.cached(bySeven);
-  expect(await watched(shop)).toEqual(["products"]);
-});
+test.each([tooOldRelease, lastRelease])(
+  "a table in the ledger's except of $version gets no triggers",
+  async (release) => {
+    const shop = await empty();
+    const old = await start(shop, release, { tables: "auto", except: ["categories"] });
+    await old.warm();
+    const excepts = async () => (await ledgerOf(shop)).flatMap(({ except }) => except);
+    await expect.poll(excepts).toEqual([{ relation: "categories" }]);
+    await old.child.kill();
+    const app = await attach(shop, { tables: "auto" });
+    await expect
+      .poll(() => app.rows("TABLE categories").then(app.reasons))
+      .toContain("public.categories is in the except of another process");
+    await app.cached(bySeven);
+    expect(await watched(shop)).toEqual(["products"]);
+  },
+);
 
 test("both releases' status commands show the hits of both", async () => {
   const shop = await empty();
@@ -286,5 +290,8 @@ test("both releases' status commands show the hits of both", async () => {
   ]);
   const command = programOf(lastRelease.commit);
   const { stdout } = await promisify(execFile)(process.execPath, [command, ...args]);
-  expect(JSON.parse(stdout).queries).toMatchObject({ processes: 2, net_saved_ms: expect.any(Number) });
+  expect(JSON.parse(stdout).queries).toMatchObject({
+    processes: 2,
+    avoided: { database_ms: expect.any(Number) },
+  });
 });

@@ -185,7 +185,12 @@ const revisions = `SELECT DISTINCT proname = 'ringcache_prune' AS is_prune, pros
   FROM pg_proc WHERE proname ~ '^ringcache_(log|prune)' ORDER BY 1`;
 const allCurrent = [false, true].map((is_prune) => ({ is_prune, is_current: true }));
 
-test.for([...releases, ["0.8.0", "9beead67"], [lastRelease.version, lastRelease.commit]])(
+test.for([
+  ...releases,
+  ["0.8.0", "9beead67"],
+  ["0.9.0", "d621e8ac"],
+  [lastRelease.version, lastRelease.commit],
+])(
   "after install() on the objects of %s, all functions are current, and the last release uses them and leaves them",
   async ([, commit]) => {
     const { queries, sql, urlFor } = await installedBy(commit);

@@ -23,6 +23,9 @@ export const releases = [
 /** The only release that can share a live cluster with this tree. */
 export const lastRelease = releases.at(-1)!;
 
+/** The latest release that can't, although it can share one with {@link lastRelease}. */
+export const tooOldRelease = releases.at(-2)!;
+
 /** Builds the commit unless it is cached, and returns its folder. Throws if this clone doesn't have the commit. */
 export function folderOf(commit: string): string {
   const script = join(root, "scripts", "revision.mjs");

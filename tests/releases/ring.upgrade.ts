@@ -46,13 +46,14 @@ async function expectCalls(caller: LibraryProcess, from: string): Promise<void> 
   expect(await broadcast("fail")).toMatchObject(nodes.map((node) => ({ node, ok: false })));
 }
 
-test("handlers exchange JSON with the last release, and clones with this one", async () => {
+test("handlers exchange clones with the last release, and `handle()` gets JSON from it", async () => {
   const store = await nats.start();
   onTestFinished(() => store.stop());
   const program = `
     import { joinRing } from "ringcache/ring";
     const handlers = { echo: (payload) => [typeof payload.when, new Date(0)], forward: (key, { ring }) => ring.callOwner(key, "echo", {}) };
     const ring = await joinRing({ coordination: "${store.url}", node: process.env.NODE_ID, handlers });
+    ring.handle("plain", (payload) => typeof payload.when);
     await ring.bindToProcess();
     const keyOn = (node) => ${JSON.stringify(keys)}.find((key) => ring.nodeFor(key) === node);
     const typesOn = (node) => ring.callOwner(keyOn(node), "echo", { when: new Date(0), method() {} }).then(([type, when]) => [type, typeof when]);
@@ -67,12 +68,18 @@ test("handlers exchange JSON with the last release, and clones with this one", a
   const old = await start("old", folderOf(lastRelease.commit));
   await start("a", root);
   const current = await start("b", root);
-  expect(await old.evaluate('typesOn("b")')).toEqual(["string", "string"]);
-  expect(await current.evaluate('Promise.all(["old", "a", "b"].map(typesOn))')).toEqual([
-    ["string", "string"],
-    ["object", "object"],
-    ["object", "object"],
-  ]);
+  for (const caller of [old, current])
+    expect(await caller.evaluate('Promise.all(["old", "a", "b"].map(typesOn))')).toEqual(
+      Array(3).fill(["object", "object"]),
+    );
+  for (const [caller, owner] of [
+    [old, "b"],
+    [current, "old"],
+    [current, "a"],
+  ] as const)
+    expect(await caller.evaluate(`ring.callOwner(keyOn("${owner}"), "plain", { when: new Date(0) })`)).toBe(
+      "string",
+    );
   expect(await current.evaluate('ring.callOwner(keyOn("a"), "forward", keyOn("old"))')).toEqual([
     "undefined",
     new Date(0).toJSON(),

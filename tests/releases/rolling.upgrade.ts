@@ -4,7 +4,7 @@ import { thisRelease } from "../../src/config/release.ts";
 import type { Endpoint } from "../support/chaos/load.ts";
 import { lightLoad, onStage, type Stage } from "../support/chaos/stage.ts";
 import { eventually, type NodeProcess, Program } from "../support/processes/node-process.ts";
-import { fakeRelease, lastRelease, programOf, releases } from "./releases.ts";
+import { fakeRelease, lastRelease, programOf, tooOldRelease } from "./releases.ts";
 
 /** Only distinguishes a hung partition from a busy machine. */
 const gapMsMax = 10_000;
@@ -13,7 +13,7 @@ const readyMsMax = 40_000;
 const { version } = lastRelease;
 // A build blocks this process, and with it the clients, so none may happen under load.
 const previousRelease = programOf(lastRelease.commit);
-const tooOldRelease = programOf(releases[7].commit);
+const tooOldProgram = programOf(tooOldRelease.commit);
 
 test("a rolling upgrade from the last release under load", async () => {
   const options = { title: `from ${version}`, suite: "upgrade", gapMsMax, script: previousRelease };
@@ -39,11 +39,16 @@ test("a rolling upgrade from the last release under load", async () => {
   });
 });
 
-test("a cluster of 0.3.0 goes through the last release under load, without waiting for its level", async () => {
-  const script = programOf(releases[2].commit);
-  await onStage({ title: "from 0.3.0", suite: "upgrade", gapMsMax, script }, async (stage) => {
+test("an older cluster goes through the last release under load, without waiting for its level", async () => {
+  const title = `from ${tooOldRelease.version}`;
+  await onStage({ title, suite: "upgrade", gapMsMax, script: tooOldProgram }, async (stage) => {
     for (const endpoint of stage.endpoints) await replace(stage, endpoint, previousRelease);
-    await expectLevel(stage, 3);
+    await expectLevel(stage, tooOldRelease.level);
+    const [first] = stage.endpoints as [Endpoint];
+    await replace(stage, first);
+    await expectLevel(stage, lastRelease.level);
+    // The raised level still allows a rollback.
+    await replace(stage, first, previousRelease);
     for (const endpoint of stage.endpoints) {
       await replace(stage, endpoint);
       await expectLevel(stage, lastRelease.level);
@@ -110,8 +115,8 @@ async function refusesOthers(stage: Stage): Promise<void> {
   const { epoch } = await stage.nodes[0]!.status();
   const said = /runs ringcache (\S+?),? .*ringcache (\S+) /;
   const cases = [
-    [tooOldRelease, "0.8.0"],
-    [fakeRelease({ release: "9.0.0", protocols: [8, 9], level: 9 }), "9.0.0"],
+    [tooOldProgram, tooOldRelease.version],
+    [fakeRelease({ release: "9.0.0", protocols: [8, 9], level: thisRelease.level }), "9.0.0"],
   ] as const;
   const ends = cases.map(async ([script, release]) => {
     const node = stage.cluster.spawn(`other-${release}`, { script, args: ["--start-timeout", "8s"] });

@@ -4,7 +4,7 @@ import { SharedProcess } from "../support/shared-process.ts";
 import { temporaryFolder } from "./compatibility/stored-cluster.ts";
 import { folderOf, lastRelease, prebuild } from "./releases.ts";
 
-prebuild(lastRelease.commit, "9beead67");
+prebuild(lastRelease.commit, "9beead67", "d621e8ac");
 
 test("an upgrade from 0.8.0 keeps the values and the order of tokens and versions, and a full stop raises them", async () => {
   const tokens: string[] = [];
@@ -26,9 +26,13 @@ test("an upgrade from 0.8.0 keeps the values and the order of tokens and version
   const old = await start(store, folderOf("9beead67"));
   await old.fill(1);
   const entry = await entryAt(old);
-  const between = await start(store, folderOf(lastRelease.commit));
-  await takeToken(old);
-  await old.run("await cache.close()");
+  let between = old;
+  for (const commit of ["d621e8ac", lastRelease.commit]) {
+    const previous = between;
+    between = await start(store, folderOf(commit));
+    await takeToken(previous);
+    await previous.run("await cache.close()");
+  }
   const current = await start(store);
   expect(await current.run("return cache.status()")).toMatchObject({ feature_level: lastRelease.level });
   expect(await entryAt(current)).toEqual(entry);

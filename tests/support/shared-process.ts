@@ -71,9 +71,10 @@ export class SharedProcess extends Program {
     );
   }
 
-  /** Reads the keys often enough for the near cache to keep those that it can, which may be none in a mixed cluster. */
+  /** Reads the keys often enough for the near cache to keep those that it can. */
   async readRepeatedly(keys: readonly string[]): Promise<void> {
-    for (let i = 0; i < 5; i++) await this.run(`await cache.getMany(${JSON.stringify(keys)})`);
+    for (let i = 0; i < 5; i++)
+      await this.run(`await Promise.all(${JSON.stringify(keys)}.map((key) => cache.get(key)))`);
   }
 
   /** Reads the keys until the near cache has them all. */

@@ -42,7 +42,7 @@ test.each(["cache", "ringcache/postgres"])(
   },
 );
 
-test.each(["0.7.0", "0.8.0"])(
+test.each(["0.7.0", "0.8.0", "0.9.0"])(
   "%s and this release refuse each other's caches for queries",
   async (version) => {
     const options = { url: (await empty()).urlFor(), tables };
@@ -50,7 +50,9 @@ test.each(["0.7.0", "0.8.0"])(
     await using old = await (await load(commitOf(version), "testing")).createTestCache();
     await using cache = await createTestCache();
     expect(() => queryCache(cache, options)).toThrow("from an earlier release");
-    expect(() => postgres.queryCache(old, options)).toThrow("needs a cache of release 0.9.0 or later");
+    expect(() => postgres.queryCache(old, options)).toThrow(
+      `needs a cache of release ${lastRelease.version} or later`,
+    );
   },
 );
 
