@@ -11,6 +11,7 @@ import * as limits from "../../src/adapters/rate-limit.ts";
 import { RingcacheSessionStore } from "../../src/adapters/session.ts";
 import { UndiciRingcache } from "../../src/adapters/undici.ts";
 import driver from "../../src/adapters/unstorage.ts";
+import { adapterOptions } from "../../src/library/namespaces.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
 import { folderOf, lastRelease, releases } from "../releases/releases.ts";
 import {
@@ -108,27 +109,25 @@ describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version"
   });
 });
 
-describe.each(releases.filter(({ level }) => level >= 4))(
-  "a session that $version stored",
-  ({ commit, level }) => {
-    test.each(libraries.slice(0, 2))("is continued by the current store, with %s", async (library) => {
-      const load = (file: string) => import(join(folderOf(commit), "dist", file));
-      const { RingcacheSessionStore: Old } = await load("adapters/session.js");
-      await using old: TestCache = await (await load("testing.js")).createTestCache();
-      await using cache = await createTestCache();
-      const start = (store: RingcacheSessionStore) =>
-        startSite(library, store, { cookie: { maxAge: 3_600_000 } });
-      const oldSite = await start(new Old(old));
-      const { cookie } = await oldSite(logIn);
-      await oldSite(addToCart, cookie);
-      // From level 10, a process with a session store doesn't list the sessions.
-      const stored = level >= 10 ? inOtherProcess(old) : old;
-      for await (const [key, value] of stored.entries()) await cache.set(key, value, { ttl: "1h" });
-      const site = await start(new RingcacheSessionStore(cache));
-      expect((await site(addToCart, cookie)).result).toBe("bookbook");
-    });
-  },
-);
+describe.each(releases.filter(({ level }) => level >= 4))("a session that $version stored", ({ commit }) => {
+  test.each(libraries.slice(0, 2))("is continued by the current store, with %s", async (library) => {
+    const load = (file: string) => import(join(folderOf(commit), "dist", file));
+    const { RingcacheSessionStore: Old } = await load("adapters/session.js");
+    await using old: TestCache = await (await load("testing.js")).createTestCache();
+    await using cache = await createTestCache();
+    const start = (store: RingcacheSessionStore) =>
+      startSite(library, store, { cookie: { maxAge: 3_600_000 } });
+    const oldSite = await start(new Old(old));
+    const { cookie } = await oldSite(logIn);
+    await oldSite(addToCart, cookie);
+    // Only a session store's own namespace lists the sessions.
+    const stored = old.namespace("session", adapterOptions({ holdsSessions: true }));
+    for await (const [key, value] of stored.entries())
+      await cache.set(`session:${key}`, value, { ttl: "1h" });
+    const site = await start(new RingcacheSessionStore(cache));
+    expect((await site(addToCart, cookie)).result).toBe("bookbook");
+  });
+});
 
 describe(`the session store of ${lastRelease.version}`, () => {
   const { commit } = lastRelease;

@@ -66,7 +66,7 @@ describe.each(entryPoints)("$name", ({ name, cluster }) => {
     });
 
     test("a miss of the query cache sends two requests", async () => {
-      const backend: QueryBackend<Cache> = Reflect.get(cache, queryBackendMethod).call(cache, 9);
+      const backend: QueryBackend<Cache> = Reflect.get(cache, queryBackendMethod).call(cache, Infinity);
       const results = backend.resultsOf("source");
       await polled((key) => sentFor(() => results.getOrSet(key, () => 1, {}), 1)).toBe(2);
     });
