@@ -11,6 +11,7 @@ import * as limits from "../../src/adapters/rate-limit.ts";
 import { RingcacheSessionStore } from "../../src/adapters/session.ts";
 import { UndiciRingcache } from "../../src/adapters/undici.ts";
 import driver from "../../src/adapters/unstorage.ts";
+import { adapterOptions } from "../../src/library/namespaces.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
 import { folderOf, lastRelease, releases } from "../releases/releases.ts";
 import {
@@ -119,7 +120,10 @@ describe.each(releases.filter(({ level }) => level >= 4))("a session that $versi
     const oldSite = await start(new Old(old));
     const { cookie } = await oldSite(logIn);
     await oldSite(addToCart, cookie);
-    for await (const [key, value] of old.entries()) await cache.set(key, value, { ttl: "1h" });
+    // Only a session store's own namespace lists the sessions.
+    const stored = old.namespace("session", adapterOptions({ holdsSessions: true }));
+    for await (const [key, value] of stored.entries())
+      await cache.set(`session:${key}`, value, { ttl: "1h" });
     const site = await start(new RingcacheSessionStore(cache));
     expect((await site(addToCart, cookie)).result).toBe("bookbook");
   });
