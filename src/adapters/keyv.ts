@@ -12,6 +12,7 @@ import { requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
 import { orFirstError } from "../library/encoding/results.ts";
 import { type Serializer, structuredSerializer } from "../library/encoding/serializers.ts";
+import { textBytes } from "../library/encoding/value-size.ts";
 import { adapterOptions } from "../library/namespaces.ts";
 import { exactly, type SetOptions } from "../library/options/entry-options.ts";
 import { inChunks } from "../library/requests/chunks.ts";
@@ -60,10 +61,10 @@ function unwrap(stored: Stored | undefined): string | undefined {
 
 /** Keyv passes text, or objects if its serialization is off. The structured form is never valid UTF-8. */
 const serializer: Serializer<Stored> = {
-  encode: (value) =>
-    typeof value === "string" || Buffer.isBuffer(value)
-      ? Buffer.from(value)
-      : structuredSerializer.encode(value),
+  encode(value) {
+    if (typeof value === "string") return textBytes(value);
+    return Buffer.isBuffer(value) ? value : structuredSerializer.encode(value);
+  },
   decode: (bytes) =>
     isUtf8(bytes) ? bytes.toString("utf8") : new Unshared(structuredSerializer.decode(bytes)),
 };

@@ -11,6 +11,7 @@ import { RingcacheError } from "../base/errors.ts";
 import type { Cache } from "../library/cache.ts";
 import { orFirstError } from "../library/encoding/results.ts";
 import { plainJsonSerializer } from "../library/encoding/serializers.ts";
+import { textBytes } from "../library/encoding/value-size.ts";
 import { adapterOptions } from "../library/namespaces.ts";
 import { exactly, type SetOptions } from "../library/options/entry-options.ts";
 import { withEntryOptions } from "../library/requests/many.ts";
@@ -132,7 +133,7 @@ function joinKeys(parts: readonly (string | undefined)[]): string {
 
 /** A raw value can be anything. Like unstorage's Redis driver, this stores JSON unless it is text or binary. */
 function bytesOf(value: unknown): Uint8Array {
-  if (typeof value === "string") return Buffer.from(value);
+  if (typeof value === "string") return textBytes(value);
   if (ArrayBuffer.isView(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
   return isAnyArrayBuffer(value) ? Buffer.from(value) : plainJsonSerializer.encode(value);
 }

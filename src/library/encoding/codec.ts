@@ -1,7 +1,5 @@
 /** Converts values to and from their stored form: serialized, and optionally compressed if that makes them smaller. */
 import { isAscii } from "node:buffer";
-import { promisify } from "node:util";
-import { deflateRaw, inflateRaw } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
 import { described, requireOptions } from "../../config/options.ts";
 import { Compression } from "../../engine/keyspace/entry.ts";
@@ -10,6 +8,7 @@ import { copyOfFound, type Found } from "../../engine/operations/types/entries.t
 import { wrongTypeError } from "../../engine/results/result.ts";
 import { compressionOf, Type, typeOf } from "../../storage/extension.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
+import { deflate, inflate } from "./deflate.ts";
 import { SchemaVersion } from "./schema-version.ts";
 import {
   bytesSerializer,
@@ -23,6 +22,7 @@ import {
   structuredSerializer,
 } from "./serializers.ts";
 import { parseTyped } from "./typed-json.ts";
+import { requireValueSize } from "./value-size.ts";
 
 export interface CompressOptions {
   /** Size threshold. Smaller values are stored uncompressed. */
@@ -61,8 +61,6 @@ export interface Encoded {
 /** A serialized value kept for later decoding. ASCII JSON is kept as a string, which is smaller and parses faster. */
 export type Retained = Buffer | string;
 
-const deflate = promisify(deflateRaw);
-const inflate = promisify(inflateRaw);
 const deflateFlag = Compression.deflate << 24;
 /** The entry flag of structured values, which stops the APIs from modifying their bytes in place. */
 const structuredFlag = 1 << 16;
@@ -102,14 +100,8 @@ export class Codec<V> {
       );
     }
     const bytes = Buffer.isBuffer(given) ? given : Buffer.from(given.buffer, given.byteOffset, given.length);
-    if (bytes.length <= valueSizeBytesMax) {
-      const own = this.#copiesBytes ? Buffer.from(bytes) : bytes;
-      return { bytes: own, flags: this.#flags, plainBytes: 0 };
-    }
-    throw new RingcacheError(
-      "VALUE_TOO_LARGE",
-      `a value must be at most ${valueSizeBytesMax} bytes, not ${bytes.length}`,
-    );
+    requireValueSize(bytes.length);
+    return { bytes: this.#copiesBytes ? Buffer.from(bytes) : bytes, flags: this.#flags, plainBytes: 0 };
   }
 
   /**

@@ -6,10 +6,11 @@ import { allocate, Key, keyOf, writeText } from "../../storage/span.ts";
 
 const shortKeyMax = 64;
 
-/** Returns the key. Throws KEY_MISSING and KEY_INVALID. */
+/** Returns the key. Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
 export function requireKey(key: string): string {
   if (typeof key !== "string" || key.length === 0)
     throw new RingcacheError("KEY_MISSING", "a key must be a non-empty string");
+  if (key.length > keySizeBytesMax) throw tooLong(`${key.length} or more`);
   // All unpaired surrogates are encoded as U+FFFD, so distinct keys would collide.
   if (!key.isWellFormed())
     throw new RingcacheError("KEY_INVALID", "a key must not contain an unpaired surrogate");
@@ -20,9 +21,13 @@ export function requireKey(key: string): string {
 export function keyBytes(key: string): Buffer {
   const sizeBytes = Buffer.byteLength(key);
   if (sizeBytes <= keySizeBytesMax) return Buffer.from(key);
-  throw new RingcacheError(
+  throw tooLong(`${sizeBytes}`);
+}
+
+function tooLong(size: string): RingcacheError {
+  return new RingcacheError(
     "KEY_TOO_LONG",
-    `a key must be at most ${keySizeBytesMax} bytes of UTF-8, not ${sizeBytes}`,
+    `a key must be at most ${keySizeBytesMax} bytes of UTF-8, not ${size}`,
   );
 }
 

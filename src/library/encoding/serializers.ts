@@ -5,6 +5,7 @@ import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { described, requireFunction } from "../../config/options.ts";
 import type { Span } from "../../storage/span.ts";
 import { parseTyped, stringifyTyped } from "./typed-json.ts";
+import { requireCloneSize, requirePlainJsonSize, requireValueSize, textBytes } from "./value-size.ts";
 
 /** Turns values into bytes and back. `decode` gets a view that is valid only during the call. */
 export interface Serializer<V> {
@@ -29,14 +30,24 @@ export function encodeWithByteLists(value: unknown): Buffer {
 
 /** For frameworks whose stores are defined to apply `JSON.stringify`. */
 export const plainJsonSerializer: Serializer<unknown> = {
-  encode: (value) => jsonBytesOf(value, JSON.stringify),
+  encode: (value) => jsonBytesOf(value, stringifyPlain),
   decode: jsonSerializer.decode,
 };
 
+function stringifyPlain(value: unknown): string {
+  requirePlainJsonSize(value);
+  return JSON.stringify(value);
+}
+
+function isTooLarge(error: unknown): boolean {
+  return error instanceof RingcacheError && error.code === "VALUE_TOO_LARGE";
+}
+
 function jsonBytesOf(value: unknown, stringify: (value: unknown) => string): Buffer {
   try {
-    return Buffer.from(stringify(value));
+    return textBytes(stringify(value));
   } catch (cause) {
+    if (isTooLarge(cause)) throw cause;
     throw new RingcacheError("FIELD_INVALID", `the value can't be serialized as JSON: ${messageOf(cause)}`, {
       cause,
     });
@@ -53,8 +64,10 @@ export const structuredSerializer: Serializer<unknown> = {
     serializer.writeRawBytes(Buffer.of(structuredMark));
     serializer.writeHeader();
     try {
+      requireCloneSize(value);
       serializer.writeValue(value);
     } catch (cause) {
+      if (isTooLarge(cause)) throw cause;
       throw new RingcacheError(
         "FIELD_INVALID",
         `the value can't be serialized as a structured clone: ${String(cause)}`,
@@ -84,7 +97,8 @@ export const bytesSerializer: Serializer<Uint8Array> = {
 /** Plain UTF-8 text, as the command line, the HTTP API and Redis clients store it. */
 export const stringSerializer: Serializer<string> = {
   encode(value) {
-    if (typeof value === "string" && value.isWellFormed()) return Buffer.from(value);
+    if (typeof value === "string") requireValueSize(value.length);
+    if (typeof value === "string" && value.isWellFormed()) return textBytes(value);
     throw new RingcacheError(
       "FIELD_INVALID",
       `the "string" serializer stores well-formed strings, not ${described(value)}`,

@@ -6,6 +6,7 @@ import { types } from "node:util";
 import { dateOf } from "../../base/runtime.ts";
 import { described, isPlainObject } from "../../config/options.ts";
 import { hasTypeList, TypeListReader, TypeListWriter, ValueType } from "./type-list.ts";
+import { requireValueSize } from "./value-size.ts";
 
 type Fields = Record<string, unknown>;
 
@@ -22,11 +23,12 @@ const views = [
 /** Unlike `Object.hasOwn`, V8 optimizes this away within a for-in loop. */
 const hasOwn = Object.prototype.hasOwnProperty;
 
-/** Throws a TypeError for a value that would be lost, and whatever a getter or `toJSON` throws. */
+/** Throws VALUE_TOO_LARGE, a TypeError for a value that would be lost, and whatever a getter or `toJSON` throws. */
 export function stringifyTyped(value: unknown, listsAllBytes = false): string {
   const recorder = new TypeRecorder(listsAllBytes ? Infinity : listedBytesMax);
   const json = value === undefined ? undefined : recorder.jsonOf(value, "", false);
   if (json === undefined) throw new TypeError("it is undefined");
+  recorder.requireRoom(0);
   return JSON.stringify(json) + recorder.list.text;
 }
 
@@ -39,12 +41,19 @@ export function parseTyped(text: string): unknown {
 class TypeRecorder {
   readonly list = new TypeListWriter();
   #position = 0;
+  /** With two bytes for each position, this is a lower bound of the text's size. */
+  #extraBytes = -1;
   #depth = 0;
   #ancestors: Set<object> | undefined;
   readonly #listedBytesMax: number;
 
   constructor(listedBytesMax: number) {
     this.#listedBytesMax = listedBytesMax;
+  }
+
+  /** Throws VALUE_TOO_LARGE unless this much more can fit. Call it before allocating in proportion to a part's size. */
+  requireRoom(sizeBytes: number): void {
+    requireValueSize(2 * this.#position + this.#extraBytes + sizeBytes);
   }
 
   /**
@@ -63,16 +72,29 @@ class TypeRecorder {
       return this.#typed(nonFiniteTypeOf(value), null);
     if (typeof value === "function" || typeof value === "symbol")
       return isInInstance ? undefined : refuse(value, field);
-    if (value !== undefined) this.#position++;
+    if (value !== undefined) this.#countIfPrimitive(value);
     return value;
+  }
+
+  /** Returns whether JSON has the value as it is. */
+  #countIfPrimitive(value: unknown): boolean {
+    if (typeof value === "string") this.#extraBytes += value.length;
+    else if (typeof value === "number") {
+      if (!Number.isFinite(value)) return false;
+      if (!Number.isInteger(value)) this.#extraBytes += 2;
+    } else if (typeof value !== "boolean" && value !== null) return false;
+    this.#position++;
+    return true;
   }
 
   #typed<T>(type: ValueType, json: T): T {
     this.list.add(++this.#position, type);
+    if (typeof json === "string") this.#extraBytes += json.length;
     return json;
   }
 
   #objectOf(value: object, field: string | number, isInInstance: boolean): unknown {
+    this.requireRoom(0);
     if (++this.#depth > circularFromDepth) {
       this.#ancestors ??= new Set();
       if (this.#ancestors.has(value))
@@ -92,6 +114,7 @@ class TypeRecorder {
     if (types.isDate(value))
       return this.#typed(ValueType.date, Number.isNaN(+value) ? null : value.toISOString());
     if (types.isMap(value) || types.isSet(value)) {
+      this.requireRoom((types.isMap(value) ? 6 : 2) * value.size);
       this.list.add(this.#position + 1, types.isMap(value) ? ValueType.map : ValueType.set);
       return this.#elementsOf([...value], isInInstance);
     }
@@ -100,6 +123,8 @@ class TypeRecorder {
       const bytes = ArrayBuffer.isView(value)
         ? Buffer.from(value.buffer, value.byteOffset, value.byteLength)
         : Buffer.from(value as ArrayBuffer);
+      this.#extraBytes += bytes.length;
+      this.requireRoom(0);
       const data = bytes.length > this.#listedBytesMax ? bytes.toString("base64") : bytes.toJSON().data;
       return this.#typed(ValueType.bytes, { type, data });
     }
@@ -114,11 +139,12 @@ class TypeRecorder {
     for (const name in value) {
       if (!hasOwn.call(value, name)) continue;
       const given = value[name];
-      if (isJsonPrimitive(given)) {
-        this.#position++;
+      if (this.#countIfPrimitive(given)) {
+        this.#extraBytes += name.length;
         continue;
       }
       const field = this.jsonOf(given, name, isInInstance);
+      if (field !== undefined) this.#extraBytes += name.length;
       if (field === given) continue;
       if (json === value) json = { ...value };
       json[name] = field;
@@ -127,14 +153,12 @@ class TypeRecorder {
   }
 
   #elementsOf(value: unknown[], isInInstance: boolean): unknown[] {
+    this.requireRoom(2 * value.length);
     this.#position++;
     let json = value;
     for (let i = 0; i < value.length; i++) {
       const given = value[i];
-      if (isJsonPrimitive(given)) {
-        this.#position++;
-        continue;
-      }
+      if (this.#countIfPrimitive(given)) continue;
       let element = this.jsonOf(given, i, isInInstance);
       if (element === undefined) element = this.#typed(ValueType.undefined, null);
       if (element === given) continue;
@@ -143,10 +167,6 @@ class TypeRecorder {
     }
     return json;
   }
-}
-
-function isJsonPrimitive(value: unknown): boolean {
-  return typeof value === "string" || Number.isFinite(value) || typeof value === "boolean" || value === null;
 }
 
 function nonFiniteTypeOf(value: number): ValueType {

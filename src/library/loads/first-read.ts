@@ -2,6 +2,7 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import { raceTimeout } from "../../base/runtime.ts";
+import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import type { Operation } from "../../engine/keyspace/operation.ts";
 import { copyOfLoaded, isLoaded, type Loaded, readOrLoadOf } from "../../engine/operations/types/loads.ts";
 import type { Failure, Result } from "../../engine/results/result.ts";
@@ -110,7 +111,8 @@ export function longListRulesOf(scope: Scope<unknown>, options: LoadOptions): Re
 /** Whether a first read would only delay the load's fallback. A key that isn't valid is left for the read to report. */
 export function isCircuitOpen({ host, prefix }: Scope<unknown>, key: string): boolean {
   const { breaker, handle } = host;
-  return (
-    breaker.isProbing && (handle.joining !== undefined || breaker.isOpen(Buffer.from(`${prefix}${key}`)))
-  );
+  if (!breaker.isProbing) return false;
+  if (handle.joining !== undefined) return true;
+  const full = `${prefix}${key}`;
+  return full.length <= keySizeBytesMax && breaker.isOpen(Buffer.from(full));
 }

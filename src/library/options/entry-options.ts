@@ -122,7 +122,8 @@ export function tagBytesOf(tags: readonly string[]): Buffer[] {
 
 /** Throws OPTION_INVALID. */
 export function tagBytes(tag: string): Buffer {
-  const bytes = typeof tag === "string" && tag.isWellFormed() ? Buffer.from(tag) : undefined;
+  const mayFit = typeof tag === "string" && tag.length <= tagBytesMax;
+  const bytes = mayFit && tag.isWellFormed() ? Buffer.from(tag) : undefined;
   if (bytes !== undefined && bytes.length > 0 && bytes.length <= tagBytesMax) return bytes;
   throw new RingcacheError(
     "OPTION_INVALID",
