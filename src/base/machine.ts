@@ -7,6 +7,7 @@ import { createHash } from "node:crypto";
 import dns from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { homedir, hostname, tmpdir, totalmem } from "node:os";
+import { getHeapStatistics } from "node:v8";
 import { cgroupMemoryBytes, cgroupThrottling, type Throttling } from "./cgroups.ts";
 
 /** The machine's memory, or the lowest limit of this process's container and control groups if that is less. */
@@ -102,6 +103,12 @@ export function residentBytes(): number {
 /** How much this process can still grow before it reaches {@link machineMemoryBytes}. Other processes are not counted. */
 export function spareMemoryBytes(): number {
   return machineMemoryBytes() - residentBytes();
+}
+
+/** How much this thread's heap can still grow; infinite in runtimes that don't tell. */
+export function spareHeapBytes(): number {
+  const { heap_size_limit, used_heap_size } = getHeapStatistics();
+  return heap_size_limit > used_heap_size ? heap_size_limit - used_heap_size : Number.POSITIVE_INFINITY;
 }
 
 /** CPU time that this process has used. */

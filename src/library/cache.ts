@@ -5,6 +5,7 @@ import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import type { Duration } from "../config/durations.ts";
 import { requireFunction } from "../config/options.ts";
+import { batchOperationsMax } from "../engine/keyspace/limits.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
 import type { CacheNode } from "../node/node.ts";
 import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
@@ -28,11 +29,12 @@ import { type ClearOptions, clear, type InvalidateOptions, invalidateTag } from 
 import { type IterationOptions, iterateEntries, iterateKeys } from "./iteration.ts";
 import { LimitCounters, limitCountersMethod } from "./limit-counters.ts";
 import type { Factory, FactoryContext } from "./loads/factory-call.ts";
-import { getOrSet } from "./loads/get-or-set.ts";
+import { getOrSet, mayWaitForTurn } from "./loads/get-or-set.ts";
 import { getOrSetMany, type ManyContext, type ManyFactory, type Pairs } from "./loads/loading-many.ts";
 import { type Lease, type LockOptions, lock } from "./locks.ts";
 import { type Memoized, type MemoizeOptions, memoize } from "./memoize.ts";
 import { type NamespaceOptions, namespaceScopeOf } from "./namespaces.ts";
+import { Mark, Weight } from "./node/call-budget.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
@@ -203,12 +205,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
   get<T extends V = V>(key: string, call?: CallOptions | number): Promise<T | undefined>;
   get(key: string, call?: CallOptions | number): Promise<V | undefined> {
     try {
-      const { counts } = this.#scope;
+      const { counts, host } = this.#scope;
       const value = read(this.#scope, key, callOptionsOf(call, "get"));
       // Not `async`, which would add promises to every read.
-      return value instanceof Promise
-        ? value.then((found) => counts.read(found))
-        : Promise.resolve(counts.read(value));
+      if (!(value instanceof Promise)) return Promise.resolve(counts.read(value));
+      return host.handle.calls.isRefusal(value) ? value : value.then((found) => counts.read(found));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -289,7 +290,19 @@ export class Cache<V = unknown> implements AsyncDisposable {
     factory: ManyFactory<V>,
     options: LoadOptions = {},
   ): Promise<Results<V>> {
-    return this.#keptAlive(getOrSetMany(this.#scope, keys, factory, options));
+    const { calls } = this.#scope.host.handle;
+    const isFull = calls.isFull();
+    // The caller may reuse its array while the call waits for its turn.
+    const own = isFull && Array.isArray(keys) ? [...keys] : keys;
+    const keyCount = Math.min(
+      Array.isArray(keys) ? keys.length : keys instanceof Set ? keys.size : 1,
+      batchOperationsMax,
+    );
+    return calls.runLoad(
+      () => this.#keptAlive(getOrSetMany(this.#scope, own, factory, options)),
+      (1 + keyCount) * Weight.load,
+      isFull && mayWaitForTurn(Object(options)),
+    );
   }
 
   /**
@@ -325,7 +338,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.get("a"); // undefined
    */
   invalidateTag(tag: string | readonly string[], options?: InvalidateOptions): Promise<void> {
-    return this.#keptAlive(invalidateTag(this.#scope, tag, options));
+    return this.#admitted(
+      () => this.#keptAlive(invalidateTag(this.#scope, tag, options)),
+      Weight.load,
+      Mark.reserve,
+    );
   }
 
   /**
@@ -340,7 +357,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.get("a"); // undefined
    */
   clear(options?: ClearOptions): Promise<void> {
-    return this.#keptAlive(clear(this.#scope, options));
+    return this.#admitted(() => this.#keptAlive(clear(this.#scope, options)), Weight.load, Mark.reserve);
   }
 
   /**
@@ -351,7 +368,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * (await cache.entry("a")).tags; // ["prices"]
    */
   entry(key: string, call?: CallOptions): Promise<Entry<V> | undefined> {
-    return readEntry(this.#scope, key, call);
+    return this.#admitted(() => readEntry(this.#scope, key, call));
   }
 
   /**
@@ -364,16 +381,26 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   set(key: string, value: V, options: SetOptions & { readonly if: Condition }): Promise<Stored>;
   set(key: string, value: V, options?: SetOptions): Promise<void>;
-  async set(key: string, value: V, given?: SetOptions, extra?: unknown): Promise<unknown> {
+  set(key: string, value: V, given?: SetOptions, extra?: unknown): Promise<unknown> {
+    const { calls } = this.#scope.host.handle;
+    // Not `async`: a suspended call would keep its encoded value, even after the node has stored that.
+    try {
+      return calls.isFull() ? calls.refusal() : this.#set(key, value, given, extra);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  #set(key: string, value: V, given: SetOptions | undefined, extra: unknown): Promise<unknown> {
     const options = setOptionsOf(given, "set", extra);
     const scope = this.#scope;
     const encoded = scope.codec.encode(value);
     const put = scope.put(options, "set");
     const bytes = scope.key(key);
     const condition = options?.if;
-    if (condition === undefined) return await scope.store(bytes, encoded, put, nothing, options);
+    if (condition === undefined) return scope.store(bytes, encoded, put, nothing, options);
     const conditional = { ...put, if: conditionOf(condition) };
-    return await scope.store(bytes, encoded, conditional, conditionalResultOf, options);
+    return scope.store(bytes, encoded, conditional, conditionalResultOf, options);
   }
 
   /**
@@ -387,7 +414,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.compareAndSet("order", "paid", "sent"); // false
    */
   compareAndSet(key: string, expected: V | undefined, value: V, options?: SetOptions): Promise<boolean> {
-    return compareAndSet(this.#scope, key, expected, value, setOptionsOf(options, "compareAndSet"));
+    return this.#admitted(() =>
+      compareAndSet(this.#scope, key, expected, value, setOptionsOf(options, "compareAndSet")),
+    );
   }
 
   /**
@@ -405,7 +434,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
     options?: SetOptions,
   ): Promise<V | undefined> {
     this.#updates ??= new Updates(this.#scope);
-    return this.#keptAlive(this.#updates.update(key, next, options));
+    const updates = this.#updates;
+    return this.#admitted(() => this.#keptAlive(updates.update(key, next, options)), Weight.load);
   }
 
   /**
@@ -417,7 +447,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.increment("visits", 5, { ttl: "1h" }); // 5
    */
   increment(key: string, by = 1, options?: SetOptions): Promise<number> {
-    return increment(this.#scope, key, by, options);
+    return this.#admitted(() => increment(this.#scope, key, by, options));
   }
 
   /**
@@ -430,7 +460,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * (await cache.rateLimit("alice", { name: "login", limit: 5, window: "15m" })).remaining; // 4
    */
   rateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
-    return rateLimit(this.#scope, key, options);
+    return this.#admitted(() => rateLimit(this.#scope, key, options));
   }
 
   /**
@@ -440,7 +470,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * (await cache.peekRateLimit("alice", { name: "login", limit: 5, window: "15m" })).remaining; // 5
    */
   peekRateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
-    return this.#keptAlive(peekRateLimit(this.#scope, key, options));
+    return this.#admitted(() => this.#keptAlive(peekRateLimit(this.#scope, key, options)), Weight.load);
   }
 
   /**
@@ -454,7 +484,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * (await cache.peekRateLimit("alice", login)).remaining; // 5
    */
   resetRateLimit(key: string, options: RateLimitOptions): Promise<void> {
-    return this.#keptAlive(resetRateLimit(this.#scope, key, options));
+    return this.#admitted(() => this.#keptAlive(resetRateLimit(this.#scope, key, options)), Weight.load);
   }
 
   /**
@@ -464,8 +494,14 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.set("a", 1);
    * await cache.delete("a"); // true
    */
-  async delete(key: string, call?: CallOptions | number): Promise<boolean> {
-    return await this.#scope.execute(this.#scope.deletion(key), isOne, callOptionsOf(call, "delete"));
+  delete(key: string, call?: CallOptions | number): Promise<boolean> {
+    return this.#admitted(
+      async () => {
+        return await this.#scope.execute(this.#scope.deletion(key), isOne, callOptionsOf(call, "delete"));
+      },
+      Weight.call,
+      Mark.reserve,
+    );
   }
 
   /**
@@ -477,7 +513,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.pull("code"); // undefined
    */
   pull(key: string, call?: CallOptions): Promise<V | undefined> {
-    return pull(this.#scope, key, call);
+    return this.#admitted(() => pull(this.#scope, key, call));
   }
 
   /**
@@ -486,8 +522,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * @example
    * await cache.has("a"); // false
    */
-  async has(key: string, call?: CallOptions | number): Promise<boolean> {
-    return await exists(this.#scope, key, callOptionsOf(call, "has"));
+  has(key: string, call?: CallOptions | number): Promise<boolean> {
+    return this.#admitted(async () => {
+      return await exists(this.#scope, key, callOptionsOf(call, "has"));
+    });
   }
 
   /**
@@ -499,9 +537,15 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.expire("a"); // true
    * (await cache.entry("a")).isStale; // true
    */
-  async expire(key: string, call?: CallOptions): Promise<boolean> {
-    checkCall(call, "expire");
-    return await this.#scope.execute(ofKey(Code.outdate, this.#scope.key(key)), isOne, call);
+  expire(key: string, call?: CallOptions): Promise<boolean> {
+    return this.#admitted(
+      async () => {
+        checkCall(call, "expire");
+        return await this.#scope.execute(ofKey(Code.outdate, this.#scope.key(key)), isOne, call);
+      },
+      Weight.call,
+      Mark.reserve,
+    );
   }
 
   /**
@@ -511,15 +555,17 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.set("a", 1, { ttl: "10m" });
    * await cache.touch("a", "1h"); // true
    */
-  async touch(key: string, ttl: Duration, call?: CallOptions): Promise<boolean> {
-    checkCall(call, "touch");
-    if (ttl === undefined)
-      throw new RingcacheError("TTL_INVALID", "touch requires a ttl, such as 60, or 0 for no expiry");
-    const { expiry = 0 } = putWith({ ttl }, undefined, "touch", this.#scope.host.runtime);
-    const bytes = this.#scope.key(key);
-    const expire = operation(Code.expire, [bytes], { expiry });
-    const both = atomicBatchOf([expire, ofKey(Code.exists, bytes)]);
-    return await this.#scope.execute(both, ([, exists]) => exists === 1, call);
+  touch(key: string, ttl: Duration, call?: CallOptions): Promise<boolean> {
+    return this.#admitted(async () => {
+      checkCall(call, "touch");
+      if (ttl === undefined)
+        throw new RingcacheError("TTL_INVALID", "touch requires a ttl, such as 60, or 0 for no expiry");
+      const { expiry = 0 } = putWith({ ttl }, undefined, "touch", this.#scope.host.runtime);
+      const bytes = this.#scope.key(key);
+      const expire = operation(Code.expire, [bytes], { expiry });
+      const both = atomicBatchOf([expire, ofKey(Code.exists, bytes)]);
+      return await this.#scope.execute(both, ([, exists]) => exists === 1, call);
+    });
   }
 
   /**
@@ -532,7 +578,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   getMany<T extends V = V>(keys: Iterable<string>): Promise<Results<T>>;
   getMany<T extends V = V>(keys: Iterable<string>, call?: CallOptions): Promise<Results<T>>;
   getMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<V>> {
-    return this.#keptAlive(getMany(this.#scope, keys, call));
+    return this.#admitted(() => this.#keptAlive(getMany(this.#scope, keys, call)), Weight.load);
   }
 
   /**
@@ -543,7 +589,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.get("b"); // 2
    */
   setMany(entries: Iterable<readonly [string, V]>, options?: SetOptions): Promise<Results<true>> {
-    return this.#keptAlive(setMany(this.#scope, entries, options));
+    return this.#admitted(() => this.#keptAlive(setMany(this.#scope, entries, options)), Weight.load);
   }
 
   /**
@@ -554,7 +600,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * [...(await cache.deleteMany(["a", "b"]))]; // [["a", true], ["b", false]]
    */
   deleteMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<boolean>> {
-    return this.#keptAlive(deleteMany(this.#scope, keys, call));
+    return this.#admitted(
+      () => this.#keptAlive(deleteMany(this.#scope, keys, call)),
+      Weight.load,
+      Mark.reserve,
+    );
   }
 
   /**
@@ -615,7 +665,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
     work: (context: LockContext) => T | PromiseLike<T>,
     options?: WithLockOptions,
   ): Promise<T> {
-    return this.#keptAlive(withLock(this.#scope, name, work, options));
+    return this.#admitted(() => this.#keptAlive(withLock(this.#scope, name, work, options)), Weight.load);
   }
 
   /**
@@ -628,7 +678,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await lock.release(); // true
    */
   lock(key: string, options: LockOptions): Promise<Lease | undefined> {
-    return this.#keptAlive(lock(this.#scope, key, options));
+    return this.#admitted(() => this.#keptAlive(lock(this.#scope, key, options)), Weight.load);
   }
 
   /**
@@ -660,6 +710,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** Counts a call that holds more than its request, or refuses it with OVERLOADED. */
+  #admitted<T>(start: () => Promise<T>, weight?: number, mark?: Mark): Promise<T> {
+    return this.#scope.host.handle.calls.run(start, weight, mark);
   }
 
   /** Keeps the process alive during a call. Not needed if the call awaits only {@link Scope.execute}. */

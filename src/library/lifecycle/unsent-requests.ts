@@ -5,7 +5,7 @@
 import { type Runtime, settledWithin } from "../../base/runtime.ts";
 
 /** The selectors of the entry stored by a request that waits for compression. See `engine/keyspace/selectors.ts`. */
-type Selectors = readonly number[] | "unknown";
+export type Selectors = readonly number[] | "unknown";
 
 export class UnsentRequests {
   readonly #runtime: Runtime;

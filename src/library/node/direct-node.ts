@@ -27,6 +27,7 @@ import { PendingInvalidations } from "../near/pending-invalidations.ts";
 import { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
 import { fitsInOneMember } from "./cache-size.ts";
+import { CallBudget } from "./call-budget.ts";
 import { Joining } from "./joining.ts";
 import type { NodeFacts, NodeHandle } from "./node-handle.ts";
 
@@ -72,6 +73,7 @@ export class DirectNode implements NodeHandle {
   readonly requestDeadlineMs: number;
   readonly namespaces: Namespaces;
   readonly writes: UnconfirmedWrites = new UnconfirmedWrites();
+  readonly calls: CallBudget;
   joining: Joining | undefined;
   ownReads: LocalReads | undefined;
   near: NearCache | undefined;
@@ -85,6 +87,7 @@ export class DirectNode implements NodeHandle {
 
   constructor(given: StartedNode | UnstartedNode) {
     this.runtime = given.runtime;
+    this.calls = new CallBudget(given.runtime);
     this.log = given.log ?? silentLog;
     this.requestDeadlineMs = ("node" in given ? given.node.ring.config : given).requestDeadlineMs;
     this.namespaces = ("node" in given ? given.node : given).namespaces;

@@ -20,6 +20,7 @@ import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import type { Spans } from "../../telemetry/tracing.ts";
 import type { NearCache } from "../near/near-cache.ts";
 import type { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
+import type { CallBudget } from "./call-budget.ts";
 import type { Joining } from "./joining.ts";
 
 /** The properties of the node that the library reads synchronously. */
@@ -61,6 +62,7 @@ export interface NodeHandle extends HandoverProgress {
   readonly requestDeadlineMs: number;
   readonly namespaces: Namespaces;
   readonly writes: UnconfirmedWrites;
+  readonly calls: CallBudget;
   /** Undefined once the node has joined. */
   readonly joining: Joining | undefined;
   readonly provisional?: ProvisionalRole | undefined;

@@ -21,21 +21,32 @@ import {
 import { SetFlag } from "../../engine/operations/types/strings.ts";
 import type { Failure, Result } from "../../engine/results/result.ts";
 import type { FindTuple, PutTuple } from "../../engine/results/tuples.ts";
+import { requestSizeBytes } from "../../node/protocol/wire.ts";
 import { notLocal } from "../../node/routing/local-reads.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import type { Codec, Encoded } from "../encoding/codec.ts";
 import { keyBytes, requireKey } from "../encoding/keys.ts";
+import type { Selectors } from "../lifecycle/unsent-requests.ts";
 import type { NearValues } from "../near/near-cache.ts";
 import type { Detail, NearEntry, Wanted } from "../near/near-entry.ts";
 import type { Validity } from "../near/near-tracker.ts";
+import { Mark, Weight } from "../node/call-budget.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf } from "../options/calls.ts";
 import { putWith, type SetOptions, tagBytesOf } from "../options/entry-options.ts";
 import type { DefaultOptions } from "../options/load-options.ts";
 import type { Host } from "./host.ts";
 import { mayBeLock, mayBeLockSpan, refuseLock, sessionConflict } from "./reserved-keys.ts";
 import { recordRead } from "./running-factories.ts";
-import { type Limits, reservedShare, restOf, send, sendFailingFast, withinLimits } from "./send.ts";
+import {
+  isRefused,
+  type Limits,
+  reservedShare,
+  restOf,
+  send,
+  sendFailingFast,
+  withinLimits,
+} from "./send.ts";
 
 /** Separates a namespace from its keys. */
 export const separator = ":";
@@ -255,6 +266,7 @@ export class Scope<V> {
     if (key === undefined || !mayBeLockSpan(key)) return this.executeUnchecked(request, decode, call);
     const { host } = this;
     recordRead();
+    if (isRefused(host.handle.calls, request)) return host.handle.calls.refusal();
     // The check doesn't wait for the key's earlier requests, or their deadlines would add up in an outage.
     const check = operation(Code.find, [key], { flags: FindFlag.withoutValue });
     const checked = this.#sender(host, check, (result) => refuseLock(foundOf(result)), call);
@@ -275,6 +287,7 @@ export class Scope<V> {
     recordRead();
     const before = host.pendingWrite(request.keys[0]);
     if (before === undefined) return this.#sender(host, request, decode, call);
+    if (isRefused(host.handle.calls, request)) return host.handle.calls.refusal();
     return this.#sendAfter(before, request, decode, call).then(({ answer }) => answer);
   }
 
@@ -288,11 +301,34 @@ export class Scope<V> {
     const { host } = this;
     const sinceMs = host.runtime.monotonicMs();
     throwIfAborted(call.signal);
-    return host.unsent.after(
+    return this.#held(
       withinLimits(host.runtime, ready, call, "none"),
-      () => ({ answer: this.#sender(host, request, decode, restOf(host, call, sinceMs)) }),
+      requestSizeBytes(request),
       "unknown",
+      () => ({ answer: this.#sender(host, request, decode, restOf(host, call, sinceMs)) }),
     );
+  }
+
+  /** Like `UnsentRequests.after`, but counts the request against the budget until it is sent. */
+  #held<T>(
+    ready: Promise<unknown>,
+    sizeBytes: number,
+    selectors: Selectors,
+    sendNow: () => T | Promise<T>,
+  ): Promise<T> {
+    const { handle, unsent } = this.host;
+    let isHeld = true;
+    const release = (): void => {
+      if (isHeld) handle.calls.release(Weight.held, sizeBytes);
+      isHeld = false;
+    };
+    handle.calls.take(Weight.held, sizeBytes);
+    ready.catch(release);
+    const releaseAndSend = (): T | Promise<T> => {
+      release();
+      return sendNow();
+    };
+    return unsent.after(ready, releaseAndSend, selectors);
   }
 
   /**
@@ -315,6 +351,9 @@ export class Scope<V> {
     given: (result: PutTuple) => T,
     call?: CallOptions,
   ): Promise<T> {
+    const { calls } = this.host.handle;
+    const { compressAboveBytes = Infinity } = this.codec;
+    if (encoded.bytes.length > compressAboveBytes && calls.isFull(Mark.requests)) return calls.refusal();
     const decode = given as (result: Result) => T;
     const span = spanOf(key);
     const compressing = mayBeLockSpan(span) ? undefined : this.codec.compress(encoded);
@@ -324,10 +363,11 @@ export class Scope<V> {
     const compressed = compressing.then((smaller) => {
       stored = smaller;
     });
-    const sent = this.host.unsent.after(
+    const sent = this.#held(
       Promise.all([compressed, this.host.pendingWrite(span)]),
-      () => ({ answer: this.#sender(this.host, writeOperationOf(key, stored, put), decode, call) }),
+      key.length + encoded.bytes.length,
       selectorsOf(key, put.tags ?? []),
+      () => ({ answer: this.#sender(this.host, writeOperationOf(key, stored, put), decode, call) }),
     );
     this.host.trackPendingWrite(span, sent);
     return sent.then(({ answer }) => answer);

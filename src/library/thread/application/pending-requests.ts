@@ -19,9 +19,6 @@ import { replay } from "./notice-delivery.ts";
 import type { Thread } from "./thread.ts";
 import type { ThreadTracker } from "./thread-tracker.ts";
 
-/** The limit on unanswered requests, each of which counts with its size and {@link overheadBytes}. */
-const pendingBytesMax = 256 * 1024 * 1024;
-const overheadBytes = 256;
 /** The node limits unread results, and is told after this many bytes that they have been read. */
 const confirmEveryBytes = 1024 * 1024;
 /** The interval of the check for overdue requests. The node enforces deadlines, so this only covers a hung thread. */
@@ -49,7 +46,6 @@ export class PendingRequests {
   /** Undefined while there is no thread. */
   #thread: Thread | undefined;
   #lastId = 0;
-  #sizeBytes = 0;
   #readBytes = 0;
   #hasConfirmed = false;
   #checkTimer: Timer | undefined;
@@ -70,15 +66,6 @@ export class PendingRequests {
   add(request: Request, done: Done, deadlineMs: number, span: OpenSpan | undefined): void {
     const trace = span?.context;
     const sizeBytes = sentSizeBytes(request, trace);
-    if (this.#sizeBytes + sizeBytes > pendingBytesMax) {
-      span?.end(undefined, "OVERLOADED");
-      done(
-        new RingcacheError("OVERLOADED", "too many operations are waiting for the node's thread"),
-        null,
-        "",
-      );
-      return;
-    }
     // Small integers are the fastest keys of a Map.
     const id = (this.#lastId + 1) & 0x3fffffff;
     this.#lastId = id;
@@ -95,7 +82,6 @@ export class PendingRequests {
       checks: 0,
     };
     this.#pending.set(id, pending);
-    this.#sizeBytes += sizeBytes + overheadBytes;
     this.#checkTimer ??= this.#scheduleCheck();
     if (this.#thread === undefined || this.#onResults !== undefined) return;
     this.#write(pending);
@@ -177,7 +163,6 @@ export class PendingRequests {
     const pending = this.#pending.get(id);
     if (pending === undefined) return;
     this.#pending.delete(id);
-    this.#sizeBytes -= pending.sizeBytes + overheadBytes;
     const { request, done } = pending;
     // A Map's outgrown tables keep their values until the next full garbage collection, and with them the caller's objects.
     pending.request = noRequest;

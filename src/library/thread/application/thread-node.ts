@@ -20,6 +20,7 @@ import { Via } from "../../../telemetry/metrics/operations.ts";
 import type { OpenSpan, Spans } from "../../../telemetry/tracing.ts";
 import { NearAdmission, threadAdmission } from "../../near/near-admission.ts";
 import { NearCache, type NearCacheOptions } from "../../near/near-cache.ts";
+import { CallBudget } from "../../node/call-budget.ts";
 import { Joining, notJoinedError } from "../../node/joining.ts";
 import type { KeyWatcher, NodeFacts, NodeHandle, ProvisionalRole } from "../../node/node-handle.ts";
 import { UnconfirmedWrites } from "../../options/unconfirmed-writes.ts";
@@ -73,6 +74,7 @@ export class ThreadNode implements NodeHandle {
   loss: RingcacheError | undefined;
   readonly namespaces: Namespaces = new Namespaces();
   readonly writes: UnconfirmedWrites = new UnconfirmedWrites();
+  readonly calls: CallBudget;
   readonly ownReads: undefined;
   readonly near: NearCache | undefined;
   readonly redisUrl: (() => Promise<string>) | undefined;
@@ -106,6 +108,7 @@ export class ThreadNode implements NodeHandle {
     this.#needsMember = options.needsMember;
     const runtime = patientRuntime(given);
     this.runtime = runtime;
+    this.calls = new CallBudget(runtime);
     this.log = log;
     this.requestDeadlineMs = config.requestDeadlineMs;
     this.facts = {
