@@ -16,7 +16,7 @@ x-node: &node
   # No restart limit, because a node exits while NATS is down.
   restart: on-failure
   init: true
-  # --max-memory defaults to half of this limit.
+  # --max-memory defaults to half of this limit, or to less if the limit is below 1g.
   mem_limit: 1g
   # Covers --drain-timeout (1 min) plus shutdown.
   stop_grace_period: 100s

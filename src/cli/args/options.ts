@@ -569,11 +569,13 @@ export const options = {
   }),
   "max-memory": option({
     ...variables.maxMemory,
-    default: "50%",
+    kind: orUnset(variables.maxMemory.kind),
+    default: "",
     commands: nodes,
     description:
       "Memory limit for this node's entries, including replicas. A percentage refers to the memory of the machine " +
-      "or cgroup. Nodes get partitions in proportion to this limit. `dev` divides the limit among its nodes.",
+      "or cgroup. Default: half of that memory, or less if the rest of the process needs more. " +
+      "Nodes get partitions in proportion to this limit. `dev` divides the limit among its nodes.",
   }),
   "max-buffers": option({
     ...variables.maxBuffers,
@@ -581,7 +583,7 @@ export const options = {
     commands: nodes,
     description:
       "Memory limit for requests, pending replies and queues. Large transfers wait for free buffer memory. Beyond the limit, the " +
-      "client that uses the most is disconnected. `auto` is a quarter of --max-memory, at least 64mb.",
+      "client that uses the most is disconnected. `auto` is a quarter of --max-memory, at least 64mb; with less than 384mb of available memory, it is 32mb.",
   }),
   eviction: option({
     ...variables.eviction,

@@ -22,7 +22,7 @@ import { fixHeapGrowth } from "../node/heap.ts";
 import { exitOnInternalError, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading } from "../node/loading.ts";
 import { createLog, type RootLog } from "../node/log.ts";
-import { clientsPerPort, httpLimits } from "../node/node-config.ts";
+import { clientsPerPort, httpLimits, memoryLimits } from "../node/node-config.ts";
 import { allowsRemoteClients, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { listenForReload, onTerminalClosed } from "../node/reload-signals.ts";
@@ -107,14 +107,15 @@ async function startNodes(
   const tls = await openServerTls(values, runtime, log);
   if (tls !== undefined) reloads.push(tls.certificates);
   const clientsMax = clientsPerPort(values.nodes * (values.redis === undefined ? 1 : 2));
-  const memoryLimits = {
-    maxMemoryBytes: Math.max(Math.floor(values["max-memory"] / values.nodes), maxMemoryBytesMin),
-    maxBuffersBytes: values["max-buffers"],
+  const total = memoryLimits(values);
+  const limits = {
+    ...total,
+    maxMemoryBytes: Math.max(Math.floor(total.maxMemoryBytes / values.nodes), maxMemoryBytesMin),
   };
   const joinWaitMs = values["request-deadline"];
   // Bind all ports first, so that no node starts if one of them is in use.
   for (let i = 0; i < values.nodes; i++) {
-    const slot = new NodeSlot({ node: `node-${i + 1}`, ...memoryLimits, runtime, log, joinWaitMs });
+    const slot = new NodeSlot({ node: `node-${i + 1}`, ...limits, runtime, log, joinWaitMs });
     const { host, port } = values.http;
     const endpointsOfNode: Endpoints = { slot, port: 0, redis: undefined, closers: [] };
     const http = await startHttp({
@@ -175,7 +176,7 @@ async function startNodes(
         platform: values.platform,
         partitions: values.partitions,
         backups: values.backups,
-        ...memoryLimits,
+        ...limits,
         eviction: values.eviction,
         noEvict: values["no-evict"],
         peerHost: "127.0.0.1",

@@ -160,6 +160,7 @@ async function startNode(
   leave: (by: string) => void,
 ): Promise<Running> {
   const { reloads, runtime, log } = context;
+  const limits = memoryLimits(values);
   const opened: (() => Promise<void>)[] = [];
   try {
     const spans = await findSpans(log);
@@ -184,7 +185,7 @@ async function startNode(
     const joinWaitMs = values["request-deadline"];
     const slot = new NodeSlot({
       node: values.node,
-      ...memoryLimits(values),
+      ...limits,
       runtime,
       log,
       awaited,

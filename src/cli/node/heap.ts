@@ -2,10 +2,11 @@
 
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { residentBytes } from "../../base/machine.ts";
+import { machineMemoryBytes, residentBytes } from "../../base/machine.ts";
 import { afterCollections, type Runtime } from "../../base/runtime.ts";
 import { padTransitBuffers } from "../../base/transit-buffer.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
+import { containerBytesFor } from "./container.ts";
 import { type Collector, GarbageGuard } from "./garbage-guard.ts";
 
 const megabyte = 1024 * 1024;
@@ -60,14 +61,13 @@ export function fixHeapGrowth(): void {
   if (maySet(/--heap.growing.percent/)) setFlagsFromString("--heap-growing-percent=200");
 }
 
-/** Keeps garbage within the container size that `docs/operations/sizing.md` gives, for the rest of the process's life. */
+/** Keeps garbage within the container, and within the size that `docs/operations/sizing.md` gives, for the rest of the process's life. */
 export function limitGarbage(runtime: Runtime, budget: BufferBudget, memoryLimitBytes: () => number): void {
   Buffer.poolSize = bufferPoolBytes;
   padTransitBuffers();
-  const guard = new GarbageGuard(
-    runtime,
-    v8Collector,
-    () => 1.1 * memoryLimitBytes() + budget.sizeBytesMax + 200 * megabyte,
+  const availableBytes = machineMemoryBytes();
+  const guard = new GarbageGuard(runtime, v8Collector, () =>
+    Math.min(containerBytesFor(memoryLimitBytes(), budget.sizeBytesMax), availableBytes),
   );
   for (const admission of [budget.clients, budget.peers])
     admission.onFreed = (sizeBytes) => guard.discarded(sizeBytes);

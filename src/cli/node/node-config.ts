@@ -1,11 +1,12 @@
 /** Builds a node's configuration from the command line options. */
 
-import { descriptorsMax } from "../../base/machine.ts";
+import { descriptorsMax, machineMemoryBytes } from "../../base/machine.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { defaultHttpLimits, type HttpLimits } from "../../http/connection/limits.ts";
 import { type Address, formatAddress } from "../../net/addresses.ts";
 import { type Hosts, isSpecific } from "../../ring/advertise.ts";
 import type { Values } from "../args/options.ts";
+import { defaultMaxBuffersBytes, defaultMaxMemoryBytes } from "./container.ts";
 import { allowsRemoteClients } from "./protected.ts";
 
 /**
@@ -49,8 +50,12 @@ export function nodeConfig(
   };
 }
 
+/** Throws a CommandError if the defaults don't fit the container. */
 export function memoryLimits(values: Values): Pick<NodeConfig, "maxMemoryBytes" | "maxBuffersBytes"> {
-  return { maxMemoryBytes: values["max-memory"], maxBuffersBytes: values["max-buffers"] };
+  const availableBytes = machineMemoryBytes();
+  const maxBuffersBytes = values["max-buffers"] || defaultMaxBuffersBytes(availableBytes);
+  const maxMemoryBytes = values["max-memory"] || defaultMaxMemoryBytes(availableBytes, maxBuffersBytes);
+  return { maxMemoryBytes, maxBuffersBytes };
 }
 
 /** The `host:port` at which others can reach a server. */

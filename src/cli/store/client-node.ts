@@ -23,7 +23,7 @@ import type { CommandLine } from "../args/parse.ts";
 import type { ClientContext } from "../client/client.ts";
 import { openTls } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
-import { clientsPerPort, memoryLimits } from "../node/node-config.ts";
+import { clientsPerPort } from "../node/node-config.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { storeOptionsOf } from "../node/store-options.ts";
 import { catchInterruption } from "./interruption.ts";
@@ -100,7 +100,7 @@ class ClientNode {
     const tls = await openTls(values, peerTls, runtime, log);
     this.#opened.push(async () => tls.close());
     const joining = { config, coordination, runtime, log, startup, transport: tls.transport };
-    const slot = new NodeSlot({ node, ...memoryLimits(values), runtime, log });
+    const slot = new NodeSlot({ ...config, runtime, log });
     if (!isRing) slot.attach(await CacheNode.start({ ...joining, ...slot.nodeOptions }));
     const ring = slot.node?.ring ?? (await Ring.join(joining));
     this.#opened.push(async () => {
