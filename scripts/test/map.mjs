@@ -29,7 +29,7 @@ const persistence = [
   ...inTests("releases", "disks", "fixtures", "pool"),
 ];
 const node = ["src/", ...failover, releases, "tests/cluster/membership/soak"];
-const memory = inTests("cluster/limits", "memory", "no-evict", "overload");
+const memory = inTests("cluster/limits", "container", "memory", "no-evict", "overload");
 const security = "tests/security/";
 const tls = inTests("security", "tls/", "credentials/rotation", "credentials/secrets");
 const monitoring = ["tests/operations/monitoring/", "tests/cli/status"];
@@ -125,6 +125,7 @@ export const suitesByPath = {
     ...[...simulation, ...folderClusters, compatibility, ...inTests("adapters", "other-majors", "released")],
     ...inTests("cluster/membership", "clients", "deployments", "replaced-fleet"),
     ...inTests("releases", "pool", "library"),
+    "tests/cluster/limits/container",
   ],
   "src/library/thread/": [...packaging, "tests/adapters/next/"],
   "src/process/": ["src/process/", ...applications, ...ownedState],
