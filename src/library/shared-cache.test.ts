@@ -246,9 +246,13 @@ test("calls of any size and number take effect in order", async () => {
   expect(counts.every((count, i) => count === i + 1)).toBe(true);
 });
 
-test("requests beyond the limit of the queue fail with OVERLOADED, and are not executed", async () => {
+test("requests beyond their share of the free memory fail with OVERLOADED, and are not executed", async () => {
   const cache = open<Uint8Array>("bounded", { serializer: "bytes", maxMemory: "256mb" });
   await cache.whenJoined();
+  // This much free memory admits 15 of the values.
+  const container = vi.spyOn(process, "constrainedMemory");
+  container.mockImplementation(() => process.memoryUsage.rss() + 928 * 1024 * 1024);
+  onTestFinished(() => container.mockRestore());
   const value = Buffer.alloc(16 * 1024 * 1024);
   const writes = Array.from({ length: 16 }, (_, i) => cache.set(i < 15 ? "key" : "refused", value));
   await expect(writes.pop()).rejects.toMatchObject({ code: "OVERLOADED", outcome: "none" });
