@@ -330,6 +330,8 @@ export interface Option<T> {
   readonly kind: Kind<T>;
   /** In command line syntax. Empty if there is no default, or if it is computed as the description explains. */
   readonly default: string;
+  /** The value without a flag or a variable, if the default depends on the machine. Users can't give it. */
+  readonly unset?: T;
   /** Per-command overrides of the default. */
   readonly defaultIn?: Partial<Record<CommandName, string>>;
   /** The environment variable. Absent for options that only make sense for a single invocation. */
@@ -569,8 +571,8 @@ export const options = {
   }),
   "max-memory": option({
     ...variables.maxMemory,
-    kind: orUnset(variables.maxMemory.kind),
     default: "",
+    unset: 0,
     commands: nodes,
     description:
       "Memory limit for this node's entries, including replicas. A percentage refers to the memory of the machine " +

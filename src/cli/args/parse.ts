@@ -274,6 +274,7 @@ function readOption(
   fromEnv: string | undefined,
 ): unknown {
   const option: Option<unknown> = options[name];
+  if ((fromFlag ?? fromEnv) === undefined && option.unset !== undefined) return option.unset;
   const text = fromFlag ?? fromEnv ?? option.defaultIn?.[command] ?? option.default;
   const result = v.safeParse(option.kind.schema, text);
   if (result.success) return result.output;

@@ -12,7 +12,7 @@ import { parseAllDocuments, parse as parseYaml } from "yaml";
 import { programPath } from "../../../scripts/programs.mjs";
 import { files } from "../../../site/pages.ts";
 import { parse } from "../../../src/cli/args/parse.ts";
-import { clientsPerPort, memoryLimits } from "../../../src/cli/node/node-config.ts";
+import { clientsPerPort } from "../../../src/cli/node/node-config.ts";
 import { parseSizeBytes } from "../../../src/input/size.ts";
 import { buffersBytesOf } from "../../../src/net/buffer-budget.ts";
 import { defaultRedisLimits } from "../../../src/redis/resp/limits.ts";
@@ -220,9 +220,7 @@ test("the Kubernetes manifest has valid options, a /ready probe, time to drain, 
   expect(values.nats).toBe("nats://nats:4222");
   expect(terminationGracePeriodSeconds * 1_000).toBeGreaterThan(values["drain-timeout"] + 30_000);
   const limitBytes = Number.parseInt(container.resources.limits.memory, 10) * 2 ** 20;
-  expect(limitBytes).toBeGreaterThan(
-    containerBytesFor(memoryLimits(values).maxMemoryBytes, values["max-buffers"]),
-  );
+  expect(limitBytes).toBeGreaterThan(containerBytesFor(values["max-memory"], values["max-buffers"]));
   const portOf = (name: string) => container.ports.find((port) => port.name === name)!.containerPort;
   expect([portOf("http"), portOf("redis"), portOf("peers")]).toEqual([
     values.http.port,
@@ -240,7 +238,7 @@ test("the Kubernetes manifest has valid options, a /ready probe, time to drain, 
     { name: users!.name, secret: { secretName: "ringcache-users", defaultMode: 0o440 } },
   ]);
   const storageBytes = Number.parseInt(claim!.spec.resources.requests.storage, 10) * 2 ** 30;
-  expect(storageBytes).toBeGreaterThan(2.2 * memoryLimits(values).maxMemoryBytes + 2 ** 29);
+  expect(storageBytes).toBeGreaterThan(2.2 * values["max-memory"] + 2 ** 29);
 });
 
 interface SecurityContext {
