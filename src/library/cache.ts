@@ -5,7 +5,6 @@ import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import type { Duration } from "../config/durations.ts";
 import { requireFunction } from "../config/options.ts";
-import { batchOperationsMax } from "../engine/keyspace/limits.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
 import type { CacheNode } from "../node/node.ts";
 import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
@@ -29,7 +28,7 @@ import { type ClearOptions, clear, type InvalidateOptions, invalidateTag } from 
 import { type IterationOptions, iterateEntries, iterateKeys } from "./iteration.ts";
 import { LimitCounters, limitCountersMethod } from "./limit-counters.ts";
 import type { Factory, FactoryContext } from "./loads/factory-call.ts";
-import { getOrSet, mayWaitForTurn } from "./loads/get-or-set.ts";
+import { getOrSet } from "./loads/get-or-set.ts";
 import { getOrSetMany, type ManyContext, type ManyFactory, type Pairs } from "./loads/loading-many.ts";
 import { type Lease, type LockOptions, lock } from "./locks.ts";
 import { type Memoized, type MemoizeOptions, memoize } from "./memoize.ts";
@@ -290,19 +289,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
     factory: ManyFactory<V>,
     options: LoadOptions = {},
   ): Promise<Results<V>> {
-    const { calls } = this.#scope.host.handle;
-    const isFull = calls.isFull();
-    // The caller may reuse its array while the call waits for its turn.
-    const own = isFull && Array.isArray(keys) ? [...keys] : keys;
-    const keyCount = Math.min(
-      Array.isArray(keys) ? keys.length : keys instanceof Set ? keys.size : 1,
-      batchOperationsMax,
-    );
-    return calls.runLoad(
-      () => this.#keptAlive(getOrSetMany(this.#scope, own, factory, options)),
-      (1 + keyCount) * Weight.load,
-      isFull && mayWaitForTurn(Object(options)),
-    );
+    return getOrSetMany(this.#scope, keys, factory, options);
   }
 
   /**
@@ -496,9 +483,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   delete(key: string, call?: CallOptions | number): Promise<boolean> {
     return this.#admitted(
-      async () => {
-        return await this.#scope.execute(this.#scope.deletion(key), isOne, callOptionsOf(call, "delete"));
-      },
+      async () => await this.#scope.execute(this.#scope.deletion(key), isOne, callOptionsOf(call, "delete")),
       Weight.call,
       Mark.reserve,
     );
@@ -523,9 +508,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.has("a"); // false
    */
   has(key: string, call?: CallOptions | number): Promise<boolean> {
-    return this.#admitted(async () => {
-      return await exists(this.#scope, key, callOptionsOf(call, "has"));
-    });
+    return this.#admitted(async () => await exists(this.#scope, key, callOptionsOf(call, "has")));
   }
 
   /**

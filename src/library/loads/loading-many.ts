@@ -1,9 +1,11 @@
 /** `getOrSetMany`: reads the cached values, and loads the missing ones with one factory call per batch. */
 import { AsyncResource } from "node:async_hooks";
 import { RingcacheError } from "../../base/errors.ts";
-import type { Runtime, Timer } from "../../base/runtime.ts";
+import { keptAlive, type Runtime, type Timer } from "../../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../../config/options.ts";
+import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
+import { Weight } from "../node/call-budget.ts";
 import { checkLoad, type LoadOptions, loadRulesOf } from "../options/load-options.ts";
 import { inChunks } from "../requests/chunks.ts";
 import { readMany, shortListKeysMax } from "../requests/many.ts";
@@ -16,6 +18,7 @@ import {
 import type { Scope } from "../requests/scope.ts";
 import type { FactoryContext } from "./factory-call.ts";
 import { FirstRead, isCircuitOpen, longListRulesOf } from "./first-read.ts";
+import { mayWaitForTurn } from "./get-or-set.ts";
 import { KeyLoad } from "./key-load.ts";
 
 export interface ManyContext<V> {
@@ -136,7 +139,26 @@ function factoryValuesOf<V>(
 }
 
 /** See `Cache.getOrSetMany`. */
-export async function getOrSetMany<V>(
+export function getOrSetMany<V>(
+  scope: Scope<V>,
+  keys: Iterable<string>,
+  factory: ManyFactory<V>,
+  options: LoadOptions,
+): Promise<Results<V>> {
+  const { handle, runtime } = scope.host;
+  const isFull = handle.calls.isFull();
+  const isList = Array.isArray(keys) || keys instanceof Set;
+  // The caller may reuse its list while the call waits for its turn.
+  const own = isList ? [...keys] : keys;
+  const keyCount = Array.isArray(own) ? Math.min(own.length, batchOperationsMax) : 1;
+  return handle.calls.runLoad(
+    () => keptAlive(runtime, loadMany(scope, own, factory, options)),
+    (1 + keyCount) * Weight.load,
+    isFull && mayWaitForTurn(Object(options)),
+  );
+}
+
+async function loadMany<V>(
   scope: Scope<V>,
   keys: Iterable<string>,
   factory: ManyFactory<V>,
