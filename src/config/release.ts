@@ -79,7 +79,12 @@ export interface About {
   readonly outsider?: { readonly sinceMs: number; readonly foundedAtMs?: number } | undefined;
 }
 
-export const thisRelease: About = { release: "0.11.0", protocols: [4, 4], level: 10 };
+export const thisRelease: About = { release: "0.11.0", protocols: [4, 4], level: 11 };
+
+/** Whether a cluster at this feature level has no nodes of 0.10.0, so that what they can't read may be sent and stored. */
+export function hasLevel11(featureLevel: number): boolean {
+  return featureLevel >= 11;
+}
 
 /** The oldest release that can share a live cluster with this one. Its level is the lowest at which a node serves. */
 export const oldestPeer = { release: "0.10.0", level: 10 } as const;

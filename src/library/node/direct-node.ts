@@ -107,6 +107,7 @@ export class DirectNode implements NodeHandle {
       clusterName: ring.config.platform,
       clusterId: ring.map.history?.id ?? ring.incarnation,
       partitionCount: ring.config.partitions,
+      featureLevel: ring.featureLevel,
       sharesWindow,
       isLast,
       drainTimeoutMs: ring.config.drainTimeoutMs,

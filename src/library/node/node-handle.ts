@@ -30,6 +30,7 @@ export interface NodeFacts {
   /** Equal for all nodes of one cluster. */
   readonly clusterId: string;
   readonly partitionCount: number;
+  readonly featureLevel: number;
   /** See `sharesWindow` in `node/partition-host/window-handover.ts`. */
   readonly sharesWindow: boolean;
   /** See `CacheNode.isLast`. */

@@ -3,6 +3,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { inNeutralContext } from "../../base/neutral-context.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
+import { hasLevel11 } from "../../config/release.ts";
 import { Removal } from "../../node/routing/removal.ts";
 import { type ExitHandler, onProcessExit } from "../../process/process-exit.ts";
 import { ShutdownSignals } from "../../process/shutdown-signals.ts";
@@ -48,6 +49,7 @@ export class Host {
   }>();
   /** Requests that wait for their compression or for the check against locks, by key as Latin-1. See `Scope.store`. */
   readonly #compressing = new Map<string, Promise<void>>();
+  #hasLevel11 = false;
   #signals: ShutdownSignals | undefined;
   #unfollowExit: (() => void) | undefined;
   #onClosed!: () => void;
@@ -124,6 +126,12 @@ export class Host {
     } finally {
       removal.end();
     }
+  }
+
+  /** False before the join, when the level is unknown. */
+  get hasLevel11(): boolean {
+    this.#hasLevel11 ||= this.handle.joining === undefined && hasLevel11(this.handle.facts.featureLevel);
+    return this.#hasLevel11;
   }
 
   get isCompressing(): boolean {

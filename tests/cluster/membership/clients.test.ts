@@ -69,7 +69,7 @@ test("a client joins and leaves, and no partition moves", async () => {
       (status) => status.clients?.length === 1,
       "the nodes list the client",
     );
-    expect(clients).toEqual([{ id: cache.node.nodeId, http: "", release: "0.11.0", feature_level: 10 }]);
+    expect(clients).toEqual([{ id: cache.node.nodeId, http: "", release: "0.11.0", feature_level: 11 }]);
     expect(cache.node.stats().partition_count).toBe(0);
     await cache.close();
   }

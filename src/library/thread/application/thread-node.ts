@@ -116,6 +116,7 @@ export class ThreadNode implements NodeHandle {
       clusterName: config.platform,
       clusterId: "",
       partitionCount: config.partitions,
+      featureLevel: 0,
       sharesWindow: false,
       isLast: false,
       drainTimeoutMs: 0,
