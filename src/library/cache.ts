@@ -12,7 +12,6 @@ import type { StatusReport } from "../reports/report.ts";
 import { BackedCache, backedCacheMethod } from "./backed/backed-cache.ts";
 import type { BackedCacheOptions } from "./backed/options.ts";
 import { increment } from "./counters.ts";
-import { ExactCodec } from "./encoding/exact-codec.ts";
 import { requireKey } from "./encoding/keys.ts";
 import type { Results } from "./encoding/results.ts";
 import {
@@ -306,12 +305,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
     fn: F,
     options: MemoizeOptions<Parameters<F>>,
   ): Memoized<Parameters<F>, Awaited<ReturnType<F>>> {
-    const namespaceOf = (name: string, given: NamespaceOptions<unknown>): Cache => {
-      const scope = namespaceScopeOf(this.#scope, name, given);
-      // An entity without its class could expose the fields that the class hides.
-      return new Cache(this.#scope.host, { ...scope, codec: new ExactCodec(scope.codec.options) });
-    };
-    return memoize(namespaceOf, fn as (...args: Parameters<F>) => Awaited<ReturnType<F>>, options);
+    const cacheOf = (scope: ScopeOptions<unknown>): Cache => new Cache(this.#scope.host, scope);
+    return memoize(this.#scope, cacheOf, fn as (...args: Parameters<F>) => Awaited<ReturnType<F>>, options);
   }
 
   /**

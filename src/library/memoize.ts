@@ -2,9 +2,11 @@
 import { RingcacheError } from "../base/errors.ts";
 import { described, requireFunction, requireOptions } from "../config/options.ts";
 import { digestOf } from "./encoding/argument-digest.ts";
+import { ExactCodec } from "./encoding/exact-codec.ts";
 import type { Factory } from "./loads/factory-call.ts";
-import type { NamespaceOptions } from "./namespaces.ts";
+import { type NamespaceOptions, namespaceScopeOf } from "./namespaces.ts";
 import { type DefaultOptions, defaultNames, type LoadOptions } from "./options/load-options.ts";
+import type { Scope, ScopeOptions } from "./requests/scope.ts";
 
 export interface MemoizeOptions<Args extends unknown[]>
   extends Omit<DefaultOptions, "tags">,
@@ -37,7 +39,8 @@ const optionNames = [...defaultNames, "name", "key", "timeout", "version"];
 
 /** See `Cache.memoize`. */
 export function memoize<Args extends unknown[], T>(
-  namespaceOf: (name: string, options: NamespaceOptions<unknown>) => Namespace,
+  parent: Scope<unknown>,
+  cacheOf: (scope: ScopeOptions<unknown>) => Namespace,
   fn: (...args: Args) => T | PromiseLike<T>,
   options: MemoizeOptions<Args>,
 ): Memoized<Args, T> {
@@ -51,7 +54,7 @@ export function memoize<Args extends unknown[], T>(
       `memoize needs a name without braces, such as "findUser", not ${described(name)}`,
     );
   if (key !== undefined) requireFunction(key, "key");
-  const results = namespaceOf(name, {
+  const scope = namespaceScopeOf(parent, name, {
     defaults: {
       rethrow: true,
       ...defaults,
@@ -59,6 +62,7 @@ export function memoize<Args extends unknown[], T>(
     },
     ...(version !== undefined && { version }),
   });
+  const results = cacheOf({ ...scope, codec: new ExactCodec(scope.codec.options) });
   const keyOf = (args: Args): string => {
     if (key === undefined) return digestOf(args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1));
     const selected = key(...args);
