@@ -13,6 +13,7 @@ export type { EvictionPolicy, MembersLostPolicy } from "./config/config.ts";
 export type { Duration } from "./config/durations.ts";
 export { Cache, type Inferred } from "./library/cache.ts";
 export { type CreateCacheOptions, createCache } from "./library/create-cache.ts";
+export type { ClassesOption } from "./library/encoding/classes.ts";
 export type { CodecOptions, CompressOptions } from "./library/encoding/codec.ts";
 export { BatchError, type Results } from "./library/encoding/results.ts";
 export type { Serializer, SerializerName } from "./library/encoding/serializers.ts";

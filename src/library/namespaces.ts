@@ -1,9 +1,9 @@
 /** Namespaces: views of a cache that have their own key prefix and options. */
 import { RingcacheError } from "../base/errors.ts";
 import { ownString } from "../base/own-string.ts";
-import { described, requireBoolean, requireOptions, withDefaults } from "../config/options.ts";
+import { described, requireBoolean, requireOptions } from "../config/options.ts";
 import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
-import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
+import { Codec, type CodecOptions, codecOptionNames, overCodec } from "./encoding/codec.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { overDefaults } from "./options/entry-options.ts";
 import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
@@ -17,8 +17,8 @@ import {
 
 export interface NamespaceOptions<V> extends CodecOptions<V>, NamespacePolicy {
   /**
-   * Defaults that are merged over the parent cache's defaults. The serializer, compression and version are also
-   * inherited unless set.
+   * Defaults that are merged over the parent cache's defaults. The serializer, classes, compression and version are
+   * also inherited unless set.
    */
   readonly defaults?: DefaultOptions;
 }
@@ -65,7 +65,7 @@ export function namespaceScopeOf<V>(
   }
   requireKey(name);
   requireOptions(options, namespaceOptionNames, "namespace", '{ defaults: { ttl: "10m" } }');
-  const { defaults, serializer, compress } = options;
+  const { defaults, serializer, classes, compress } = options;
   if (defaults !== undefined) checkDefaults(defaults, scope.host.runtime);
   const adapter = (options as { [adapterOption]?: AdapterSettings })[adapterOption];
   const { ignoresDefaults, ...adapterPolicy } = adapter ?? {};
@@ -76,10 +76,8 @@ export function namespaceScopeOf<V>(
   if (adapterPolicy.holdsSessions === true && !sessionPrefixes.includes(prefix)) sessionPrefixes.push(prefix);
   return {
     codec: new Codec(
-      withDefaults(
-        scope.codec.options as CodecOptions<V>,
-        { serializer, compress, version } as CodecOptions<V>,
-      ),
+      overCodec(scope.codec, { serializer, classes, compress, version } as CodecOptions<V>),
+      adapter === undefined,
     ),
     policy: { ...scope.policy, ...policyOf(options), ...adapterPolicy },
     defaults: defaults === undefined ? inherited : overDefaults(inherited, defaults),

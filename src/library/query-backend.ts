@@ -3,7 +3,7 @@ import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import { oldestPeer } from "../config/release.ts";
 import { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
-import { Codec } from "./encoding/codec.ts";
+import { Codec, overCodec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
 import type { Factory } from "./loads/factory-call.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
@@ -80,7 +80,9 @@ export class QueryResults {
       namespace,
       counts: host.handle.namespaces.builtIn("queries"),
       prefix: namespace + separator + sourceId + separator,
-      codec: isBuiltIn(codec.serializer) ? new Codec({ ...codec.options, serializer: "structured" }) : codec,
+      codec: isBuiltIn(codec.serializer)
+        ? new Codec(overCodec(codec, { serializer: "structured" }), false)
+        : codec,
       defaults: defaults && { ...defaults, stale: 0 },
       // Invalidations don't wait for an eventual near cache.
       policy: host.handle.near?.options.isEventual === true ? { ...policy, near: false } : policy,

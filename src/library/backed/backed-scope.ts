@@ -4,7 +4,7 @@ import { keptAlive, raceTimeout } from "../../base/runtime.ts";
 import { described } from "../../config/options.ts";
 import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { backedPrefixOf, prefixBytes } from "../../storage/databases.ts";
-import { Codec } from "../encoding/codec.ts";
+import { Codec, overCodec } from "../encoding/codec.ts";
 import { ExactCodec } from "../encoding/exact-codec.ts";
 import { requireKey } from "../encoding/keys.ts";
 import type { NearValues } from "../near/near-cache.ts";
@@ -19,8 +19,8 @@ export class BackedScope<V> extends Scope<V> {
   /** `name` includes the parent's namespace. The parent's defaults don't apply, nor does its version, which would hide unsaved entries. */
   constructor({ host, codec: parent, policy }: Scope<V>, name: string, rules: BackedRules<V>) {
     const { table } = rules;
-    const options = { ...parent.options, version: 0 };
-    const codec = table ? new Codec({ ...options, serializer: table.serializer }) : new ExactCodec(options);
+    const options = overCodec<V>(parent, { version: 0, ...(table && { serializer: table.serializer }) });
+    const codec = table ? new Codec(options) : new ExactCodec(options);
     // The prefix only groups entries in the near cache. That of a namespace ends differently.
     super(host, {
       codec,

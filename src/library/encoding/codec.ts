@@ -1,19 +1,22 @@
 /** Converts values to and from their stored form: serialized, and optionally compressed if that makes them smaller. */
 import { isAscii } from "node:buffer";
 import { RingcacheError } from "../../base/errors.ts";
-import { described, requireOptions } from "../../config/options.ts";
+import { described, requireOptions, withDefaults } from "../../config/options.ts";
 import { Compression } from "../../engine/keyspace/entry.ts";
 import { valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { copyOfFound, type Found } from "../../engine/operations/types/entries.ts";
 import { wrongTypeError } from "../../engine/results/result.ts";
 import { compressionOf, Type, typeOf } from "../../storage/extension.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
+import { type Classes, type ClassesOption, classesFrom } from "./classes.ts";
 import { deflate, inflate } from "./deflate.ts";
 import { SchemaVersion } from "./schema-version.ts";
 import {
   bytesSerializer,
   decodeError,
   decoderOf,
+  encodeJson,
+  encodeStructured,
   isBuiltIn,
   jsonSerializer,
   type Serializer,
@@ -31,10 +34,15 @@ export interface CompressOptions {
 
 export interface CodecOptions<V> {
   /**
-   * `"json"` (the default, which also preserves dates, bytes, BigInts, maps and sets), `"structured"`, `"string"`,
-   * `"bytes"`, or a custom serializer.
+   * `"json"` (the default, which also preserves dates, Temporal values, URLs, bytes, BigInts, maps and sets),
+   * `"structured"`, `"string"`, `"bytes"`, or a custom serializer.
    */
   readonly serializer?: Serializer<V> | SerializerName;
+  /**
+   * The classes whose instances the `"json"` serializer restores, such as `{ User, Decimal }`. The names are stored with
+   * the values. A load returns an instance of any other class uncached, and a write refuses it. Default: none.
+   */
+  readonly classes?: ClassesOption;
   /** Compresses stored values, transparently to library, HTTP and Redis readers. Default: disabled. */
   readonly compress?: CompressOptions;
   /**
@@ -47,6 +55,7 @@ export interface CodecOptions<V> {
 
 export const codecOptionNames = [
   "serializer",
+  "classes",
   "compress",
   "version",
 ] as const satisfies (keyof CodecOptions<unknown>)[];
@@ -67,6 +76,8 @@ const structuredFlag = 1 << 16;
 
 export class Codec<V> {
   readonly options: CodecOptions<V>;
+  readonly classes: Classes;
+  readonly #encode: (value: unknown) => unknown;
   readonly #decode: (value: Span) => V;
   /** The compression threshold. Undefined if compression is disabled. */
   readonly compressAboveBytes: number | undefined;
@@ -77,13 +88,19 @@ export class Codec<V> {
   /** Whether the serializer's result is copied, because the application may reuse the buffer before it is sent. */
   readonly #copiesBytes: boolean;
 
-  /** Throws OPTION_INVALID. */
-  constructor(options: CodecOptions<V>) {
+  /** An adapter's codec isn't exact, because its upstream defines what a store returns. Throws OPTION_INVALID. */
+  constructor(options: CodecOptions<V>, isExact = true) {
     const { serializer = "json", compress } = options;
     this.options = options;
     this.serializer = serializerOf(serializer);
     this.version = new SchemaVersion(options.version);
-    this.#decode = decoderOf(this.serializer);
+    if (options.classes !== undefined && serializer !== "json")
+      throw new RingcacheError("OPTION_INVALID", 'classes needs the default serializer, "json"');
+    this.classes = classesFrom(options.classes);
+    if (serializer === "json") this.#encode = (value) => encodeJson(value, this.classes);
+    else if (serializer === "structured") this.#encode = (value) => encodeStructured(value, isExact);
+    else this.#encode = (value) => this.serializer.encode(value as V);
+    this.#decode = decoderOf(this.serializer, this.classes);
     this.#flags = (this.serializer as Serializer<unknown>) === structuredSerializer ? structuredFlag : 0;
     if (compress !== undefined) this.compressAboveBytes = aboveBytesOf(compress);
     this.#isCustom = !isBuiltIn(this.serializer);
@@ -92,7 +109,7 @@ export class Codec<V> {
 
   /** Throws VALUE_TOO_LARGE, and the serializer's errors. */
   encode(value: V): Encoded {
-    const given: unknown = this.serializer.encode(value);
+    const given = this.#encode(value);
     if (!(given instanceof Uint8Array)) {
       throw new RingcacheError(
         "FIELD_INVALID",
@@ -147,7 +164,7 @@ export class Codec<V> {
     if (typeof retained !== "string")
       return this.decode(spanOf(this.#isCustom ? Buffer.from(retained) : retained), key);
     try {
-      return parseTyped(retained) as V;
+      return parseTyped(retained, this.classes) as V;
     } catch (cause) {
       throw decodeError(this.serializer, key, Buffer.from(retained), cause);
     }
@@ -173,6 +190,12 @@ export class Codec<V> {
     const maxOutputLength = Math.min(Math.max(plainBytes, 1), valueSizeBytesMax);
     return await inflate(value, { maxOutputLength });
   }
+}
+
+/** The options that are set, over the inherited ones. The inherited classes belong to the inherited serializer. */
+export function overCodec<V>({ options }: Codec<unknown>, own: CodecOptions<V>): CodecOptions<V> {
+  const { classes, ...others } = options as CodecOptions<V>;
+  return withDefaults((own.serializer ?? "json") === "json" ? (options as CodecOptions<V>) : others, own);
 }
 
 /** Whether the entry is compressed or a collection, and so must go through {@link Codec.unpack}. */

@@ -4,6 +4,8 @@ import { DefaultDeserializer, DefaultSerializer } from "node:v8";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { described, requireFunction } from "../../config/options.ts";
 import type { Span } from "../../storage/span.ts";
+import { builtInOf, classNameOf } from "./built-ins.ts";
+import type { Classes } from "./classes.ts";
 import { parseTyped, stringifyTyped } from "./typed-json.ts";
 import { requireCloneSize, requirePlainJsonSize, requireValueSize, textBytes } from "./value-size.ts";
 
@@ -18,14 +20,18 @@ const structuredMark = 0xc1;
 
 /** See `typed-json.ts`. Also reads values written by {@link structuredSerializer}. */
 export const jsonSerializer: Serializer<unknown> = {
-  encode: (value) => jsonBytesOf(value, stringifyTyped),
+  encode: (value) => encodeJson(value),
   decode: (bytes) =>
     bytes[0] === structuredMark ? decodeStructured(bytes) : parseTyped(bytes.toString("utf8")),
 };
 
-/** Like {@link jsonSerializer}, but without base64, as values were stored below feature level 10. */
+/** With `listsAllBytes` there is no base64, as in the values that were stored below feature level 10. */
+export function encodeJson(value: unknown, classes?: Classes, listsAllBytes?: boolean): Buffer {
+  return jsonBytesOf(value, (given) => stringifyTyped(given, classes, listsAllBytes));
+}
+
 export function encodeWithByteLists(value: unknown): Buffer {
-  return jsonBytesOf(value, (given) => stringifyTyped(given, true));
+  return encodeJson(value, undefined, true);
 }
 
 /** For frameworks whose stores are defined to apply `JSON.stringify`. */
@@ -59,27 +65,33 @@ function jsonBytesOf(value: unknown, stringify: (value: unknown) => string): Buf
  * circular references. Also reads JSON.
  */
 export const structuredSerializer: Serializer<unknown> = {
-  encode(value) {
-    const serializer = new DefaultSerializer();
-    serializer.writeRawBytes(Buffer.of(structuredMark));
-    serializer.writeHeader();
-    try {
-      requireCloneSize(value);
-      serializer.writeValue(value);
-    } catch (cause) {
-      if (isTooLarge(cause)) throw cause;
-      throw new RingcacheError(
-        "FIELD_INVALID",
-        `the value can't be serialized as a structured clone: ${String(cause)}`,
-        {
-          cause,
-        },
-      );
-    }
-    return serializer.releaseBuffer();
-  },
+  encode: (value) => encodeStructured(value, false),
   decode: jsonSerializer.decode,
 };
+
+/** A structured clone drops classes without an error, unless `refusesInstances` is set. */
+export function encodeStructured(value: unknown, refusesInstances: boolean): Buffer {
+  const serializer = new DefaultSerializer();
+  serializer.writeRawBytes(Buffer.of(structuredMark));
+  serializer.writeHeader();
+  try {
+    requireCloneSize(value, refusesInstances ? requireBuiltIn : undefined);
+    serializer.writeValue(value);
+  } catch (cause) {
+    if (isTooLarge(cause)) throw cause;
+    const message = `the value can't be serialized as a structured clone: ${String(cause)}`;
+    throw new RingcacheError("FIELD_INVALID", message, { cause });
+  }
+  return serializer.releaseBuffer();
+}
+
+function requireBuiltIn(instance: object): void {
+  const type = builtInOf(instance);
+  if (type !== "" && type !== "URL") return;
+  throw new TypeError(
+    `an instance of ${classNameOf(instance)} would lose its class: use the default serializer with the option classes, or convert it to plain data`,
+  );
+}
 
 function decodeStructured(bytes: Buffer): unknown {
   // Copy the input: deserialized typed arrays are views of it, and `bytes` is valid only during this call.
@@ -146,7 +158,7 @@ export function serializerOf<V>(given: Serializer<V> | SerializerName): Serializ
 /** The error for a value that failed to decode. A custom serializer's error is passed on unchanged. */
 export function decodeError(serializer: object, key: string, value: Buffer, cause: unknown): unknown {
   const name = builtInNameOf(serializer);
-  if (name === undefined) return cause;
+  if (name === undefined || cause instanceof RingcacheError) return cause;
   const isStructured = name === "string" && value[0] === structuredMark;
   const suggested = isUtf8(value) ? "string" : isStructured ? "structured" : "bytes";
   return new RingcacheError(
@@ -157,11 +169,11 @@ export function decodeError(serializer: object, key: string, value: Buffer, caus
 }
 
 /** Returns a decoder for spans. JSON is decoded without a Buffer view, which would cost as much as the look-up. */
-export function decoderOf<V>(serializer: Serializer<V>): (value: Span) => V {
+export function decoderOf<V>(serializer: Serializer<V>, classes: Classes): (value: Span) => V {
   const isJson = (serializer as Serializer<unknown>).decode === jsonSerializer.decode;
   if (!isJson) return ({ buffer }) => serializer.decode(buffer);
   return (value) =>
     value.bytes[value.from] === structuredMark
       ? (decodeStructured(value.buffer) as V)
-      : (parseTyped(value.text) as V);
+      : (parseTyped(value.text, classes) as V);
 }

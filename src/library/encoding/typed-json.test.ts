@@ -4,6 +4,7 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { entryPoints } from "../../../tests/support/entry-points.ts";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import type { Cache } from "../../index.ts";
+import { Classes } from "./classes.ts";
 import { parseTyped, stringifyTyped } from "./typed-json.ts";
 
 const roundTrip = (value: unknown) => parseTyped(stringifyTyped(value));
@@ -50,30 +51,33 @@ test("plain values have the text of JSON.stringify, and any JSON is read as JSON
   await fc.assert(property);
 });
 
+const bitsOf = (text: string) => text.replaceAll(" ", "0").replaceAll("\t", "1");
+
 test("format 1 of the type list", () => {
-  const text = stringifyTyped([new Date(0), 1, { gone: undefined, id: 5n }, Buffer.of(7), Number.NaN]);
-  expect(text.replaceAll(" ", "0").replaceAll("\t", "1")).toBe(
+  expect(bitsOf(stringifyTyped([new Date(0), 1, { id: 5n }, Buffer.of(7), Number.NaN]))).toBe(
     '["1970-01-01T00:00:00.000Z",1,{"id":"5"},{"type":"Buffer","data":[7]},null]0101011010101110011' +
       "11011001110001",
   );
 });
 
-test("positions are right after omitted fields, toJSON, holes and many plain values", () => {
+test("format 2 of the type lists", () => {
+  class A {}
+  const value = [new URL("a:b"), 1n, new A(), Object.create(null), new A(), Temporal.PlainTime.from("10:00")];
+  expect(bitsOf(stringifyTyped(value, new Classes({ A })))).toMatchInlineSnapshot(`
+    "["a:b","1",{},{},{},"10:00:00"]011010
+    0100001010010000110110100000001000010100010111000110111000110001000010100000001010001000000110110100000011000100000001101010000000110111100000010101010000001101010000000110111000000011001101011001110001"
+  `);
+});
+
+test("positions are right after instances, undefined fields and many plain values", () => {
   class Row {
-    method = () => 1;
     at = new Date(1);
+    toJSON() {}
   }
-  const given = [
-    { toJSON: () => undefined },
-    { a: undefined, b: { toJSON: () => ({ n: 1n }) } },
-    new Row(),
-    new Array(1),
-  ];
+  const classes = new Classes({ Row });
   const padding = new Array(5_000).fill("x");
-  expect(roundTrip([...given, padding, new Date(2)])).toStrictEqual([
-    ...[undefined, { b: { n: 1n } }, { at: new Date(1) }, [undefined]],
-    ...[padding, new Date(2)],
-  ]);
+  const given = [{ a: undefined, b: new URL("a:b") }, new Row(), [undefined, -0], padding, new Date(2)];
+  expect(parseTyped(stringifyTyped(given, classes), classes)).toStrictEqual(given);
 });
 
 test("values of another realm come back in this one, and the given value is unchanged", () => {
@@ -101,15 +105,24 @@ test.each<[string, unknown]>([
   ["a RegExp", /a/],
   ["Error", new Error("a")],
   ["a WeakMap", new WeakMap()],
-  ["a Response", new Response("a")],
-  ["a Map Iterator", new Map().values()],
+  ["an instance of Response: convert it", new Response("a")],
+  ["an instance of Map Iterator", new Map().values()],
   ["circular", circular],
 ])("%s is refused at any depth", (message, value) => {
   for (const given of [value, { field: value }, [value], new Map([[1, value]])])
     expect(() => stringifyTyped(given)).toThrow(message);
 });
 
+class User {
+  name = "Alice";
+}
+
 const row = () => ({
+  ...{
+    until: Temporal.Instant.from("2020-01-01T00:00Z"),
+    url: new URL("https://example.com/a"),
+    gone: undefined,
+  },
   ...{ id: 2n ** 60n, at: new Date(5), avatar: Buffer.from("a".repeat(2_000)), score: Number.NaN },
   ...{ roles: new Set(["admin"]), prices: new Map([["eur", 1]]) },
 });
@@ -145,21 +158,46 @@ describe.each(entryPoints)("$name", ({ cluster }) => {
     encode: (value: unknown) => Buffer.from(JSON.stringify(value)),
     decode: (bytes: Buffer) => JSON.parse(`${bytes}`),
   };
-  test.each(["json", "structured", custom] as const)(
+  test.each([
+    ["json", User],
+    ["structured", User],
+    [custom, Object],
+  ] as const)(
     "the caller that ran the factory gets what later ones get, with %j",
-    async (serializer) => {
-      class User {
-        name = "Alice";
-      }
-      const cache = one.namespace(`class ${serializer}`, { serializer });
+    async (serializer, type) => {
+      const cache = one.namespace(`class ${serializer}`, { serializer, defaults: { onError() {} } });
       const load = async () => [
         await cache.getOrSet("one", () => new User()),
         (await cache.getOrSetMany(["many"], () => [["many", new User()]])).get("many"),
       ];
       for (const value of [...(await load()), ...(await load())])
-        expect(value).toStrictEqual({ name: "Alice" });
+        expect(value).toStrictEqual(Object.assign(new type(), { name: "Alice" }));
     },
   );
+
+  test("a reader that lacks a stored class loads its own value, and its get names the class", async () => {
+    const writer = one.namespace("listed", { classes: { User } });
+    const reader = other.namespace("listed");
+    const [started, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const loading = writer.getOrSet("user", async () => {
+      started.resolve();
+      await released.promise;
+      return new User();
+    });
+    await started.promise;
+    const waiting = [reader, one.namespace("listed")].map((cache) => cache.getOrSet("user", () => "own"));
+    await reader.has("user");
+    released.resolve();
+    expect([await loading, ...(await Promise.all(waiting))]).toStrictEqual([new User(), "own", "own"]);
+
+    await writer.set("user", new User(), { ttl: "1h", stale: "1h" });
+    await expect(reader.get("user")).rejects.toMatchObject({
+      code: "VALUE_UNDECODABLE",
+      message: expect.stringContaining("classes: { User }"),
+    });
+    await writer.expire("user");
+    expect(await reader.getOrSet("user", () => "own", { revalidate: "background" })).toBe("own");
+  });
 
   test("a promise without await isn't stored", async () => {
     await expect(one.set("promise", Promise.resolve(1))).rejects.toMatchObject({ code: "FIELD_INVALID" });

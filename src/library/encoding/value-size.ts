@@ -23,12 +23,12 @@ export function textBytes(text: string): Buffer {
 /** Deeper values may be circular. */
 const depthMax = 32;
 
-/** Throws VALUE_TOO_LARGE if the value's structured clone must exceed the limit. */
-export function requireCloneSize(value: unknown): void {
-  if (new SizeCounter(true).add(value, 0) <= valueSizeBytesMax) return;
+/** Throws VALUE_TOO_LARGE if the value's structured clone must exceed the limit. `check` is called with each class instance. */
+export function requireCloneSize(value: unknown, check?: (instance: object) => void): void {
+  if (new SizeCounter(true, check).add(value, 0) <= valueSizeBytesMax) return;
   // A clone has each object once. Remembering the objects would slow down the values that clearly fit.
   const objects = new Set<object>();
-  const counter = new SizeCounter(true, objects);
+  const counter = new SizeCounter(true, check, objects);
   let sizeBytes = counter.add(value, 0);
   for (const object of objects) {
     requireValueSize(sizeBytes);
@@ -47,10 +47,12 @@ export function requirePlainJsonSize(value: unknown): void {
 class SizeCounter {
   #sizeBytes = 0;
   readonly #isClone: boolean;
+  readonly #check: ((instance: object) => void) | undefined;
   readonly #objects: Set<object> | undefined;
 
   /** Objects are added to `objects` instead of being counted, if that is given. */
-  constructor(isClone: boolean, objects?: Set<object>) {
+  constructor(isClone: boolean, check?: (instance: object) => void, objects?: Set<object>) {
+    this.#check = check;
     this.#isClone = isClone;
     this.#objects = objects;
   }
@@ -68,8 +70,10 @@ class SizeCounter {
   }
 
   addContent(value: object, depth: number): number {
+    const type = value.constructor;
+    if (type !== Object && type !== Array) this.#check?.(value);
     if (Array.isArray(value)) this.#addElements(value, depth);
-    else if (value.constructor !== Object) this.#addInstance(value, depth);
+    else if (type !== Object) this.#addInstance(value, depth);
     else this.#addFields(value, depth);
     return ++this.#sizeBytes;
   }

@@ -15,13 +15,14 @@ const noOptions: LoadOptions = {};
 
 /**
  * See `Cache.getOrSet`, which checks the arguments. This can throw synchronously, because making it `async` would
- * add promises to every hit.
+ * add promises to every hit. `onWait` is called at once, unless the value is at hand.
  */
 export function getOrSet<V>(
   scope: Scope<V>,
   key: string,
   factory: Factory<V>,
   options: LoadOptions = noOptions,
+  onWait?: () => void,
 ): Promise<V | undefined> {
   const { runtime, handle } = scope.host;
   const { calls } = handle;
@@ -30,6 +31,7 @@ export function getOrSet<V>(
   const first = new FirstRead(scope, options);
   const found = forceFresh === true || signal?.aborted ? undefined : tryHit(scope, key, first, isFull);
   if (found !== undefined && !(found instanceof Promise)) return Promise.resolve(countHit(scope, found));
+  onWait?.();
   if (isFull) return bypass(scope, key, factory, options);
   const askedAtMs = runtime.monotonicMs();
   if (!(found instanceof Promise))

@@ -73,6 +73,8 @@ export class KeyLoad<V> {
   #stopSharingTakeover: (() => void) | undefined;
   /** The first load that this call has waited for. All later ones began after this call. */
   #firstAwaited: Token | undefined;
+  /** Why another caller's value couldn't be decoded, for example for lack of a class. This call then loads its own. */
+  #decodeError: unknown;
 
   /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
   constructor(scope: Scope<V>, name: string, factory: Factory<V>, rules: LoadRules, start: LoadStart) {
@@ -99,7 +101,10 @@ export class KeyLoad<V> {
   async run(): Promise<V | undefined> {
     const { key, rules } = this.#task;
     try {
-      const value = await this.#load();
+      const value = await this.#load().catch((error: unknown) => {
+        if (error !== this.#decodeError || error === undefined) throw error;
+        return this.#runUnshared();
+      });
       // No read may return the old value after a forced refresh, even one that could not store its own.
       if (rules.forceFresh && !this.#own.isOldValueHandled)
         await this.#withTimeout(this.#loads.remove(key), () =>
@@ -116,6 +121,7 @@ export class KeyLoad<V> {
 
   async #load(): Promise<V | undefined> {
     recordRead();
+    if (this.#isWithinOwnLoad()) return await this.#runUnshared();
     this.#limitWaiting();
     if (this.#start.bypassedBy !== undefined) return await this.#fallBack(this.#start.bypassedBy);
     while (this.#runtime.monotonicMs() < this.#untilMs) {
@@ -139,8 +145,7 @@ export class KeyLoad<V> {
         : this.#withTimeout(handled, () => this.#resultAtTimeout(loaded)));
       if (typeof step === "object") return step.value;
       if (step === "stale") return await this.#useCached(loaded.found!);
-      if (step === "unshared")
-        return await this.#withTimeout(this.#own.runUnshared(), () => this.#throwTimeout());
+      if (step === "unshared") return await this.#runUnshared();
       if (step === "takeOver" && !this.#hasTakenOver) this.#beginTakeover();
       // The loading caller is gone, or the partition is moving.
       else await sleep(this.#runtime, retryMs);
@@ -150,14 +155,25 @@ export class KeyLoad<V> {
     );
   }
 
-  /** Throws FACTORY_FAILED if the call comes from its own key's factory. */
+  #runUnshared(): Promise<V | undefined> {
+    return this.#withTimeout(this.#own.runUnshared(), () => this.#throwTimeout());
+  }
+
+  /** Whether the call comes from a factory of its own key. Throws FACTORY_FAILED unless that one loads another version. */
+  #isWithinOwnLoad(): boolean {
+    const { name, key, scope } = this.#task;
+    const own = enclosingFactories().filter(
+      (outer) => outer.clusterId === this.#loads.clusterId && outer.key.equals(key),
+    );
+    if (own.some((outer) => Reflect.get(outer, "version") === scope.codec.version.text))
+      throw new RingcacheError("FACTORY_FAILED", `the factory for "${name}" requested its own key`);
+    return own.length > 0;
+  }
+
   #limitWaiting(): void {
-    const { name, key, rules } = this.#task;
     const nowMs = this.#runtime.monotonicMs();
-    let waitMs = rules.hardTimeoutMs;
+    let waitMs = this.#task.rules.hardTimeoutMs;
     for (const outer of enclosingFactories()) {
-      if (outer.clusterId === this.#loads.clusterId && outer.key.equals(key))
-        throw new RingcacheError("FACTORY_FAILED", `the factory for "${name}" requested its own key`);
       // Two factories may request each other's key. A nested call must stop waiting while it still has time
       // to load the value itself.
       waitMs = Math.min(waitMs, (outer.untilMs - nowMs) / 2);
@@ -284,6 +300,8 @@ export class KeyLoad<V> {
 
   async #handleOutcome(outcome: WaitEnd<V>, stale: Found | undefined): Promise<Step<V>> {
     const { scope, tags } = this.#task;
+    // Callers with many versions would otherwise load the key one after the other.
+    if (this.#hasOtherVersion(outcome)) return this.#hasTakenOver ? "unshared" : "takeOver";
     switch (outcome.kind) {
       case "again":
       case "unshared":
@@ -300,12 +318,15 @@ export class KeyLoad<V> {
         break;
       case "found":
         if (!satisfies(outcome.found, tags)) return "takeOver";
-        break;
-      case "nothing":
-        if (outcome.version !== scope.codec.version.text) return "takeOver";
     }
     scope.counts.misses++;
     return { value: outcome.kind === "value" ? outcome.value : await this.#unwrapOutcome(outcome) };
+  }
+
+  #hasOtherVersion(outcome: WaitEnd<V>): boolean {
+    const { version } = this.#task.scope.codec;
+    if (outcome.kind === "found") return !version.accepts(outcome.found);
+    return (outcome.kind === "nothing" || outcome.kind === "failed") && outcome.version !== version.text;
   }
 
   #stopWaiting(): "again" {
@@ -419,9 +440,14 @@ export class KeyLoad<V> {
     const { scope, name } = this.#task;
     if (found.isStale) recordRead(Basis.stale);
     if (isNegative(found)) return undefined;
-    return await (this.#nearRead
-      ? scope.near!.keep(name, this.#nearRead, found)
-      : scope.codec.decodeFound(found, name));
+    try {
+      return await (this.#nearRead
+        ? scope.near!.keep(name, this.#nearRead, found)
+        : scope.codec.decodeFound(found, name));
+    } catch (error) {
+      this.#decodeError = error;
+      throw error;
+    }
   }
 }
 

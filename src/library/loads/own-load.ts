@@ -80,9 +80,10 @@ export class OwnLoad<V> {
   } {
     const { name, scope, signal } = this.#task;
     const call = new FactoryCall<V>(name, undefined);
+    const version = scope.codec.version.text;
     const shared = async (value: V | undefined): Promise<LoadOutcome> => {
       if (call.isSkipped || call.isExpired) return { kind: "unshared" };
-      if (value === undefined) return { kind: "nothing", version: scope.codec.version.text };
+      if (value === undefined) return { kind: "nothing", version };
       this.#reportUnstored(why);
       const encoded = await scope.codec.encodeForStorage(value, call.encoded);
       return { kind: "found", found: loadedEntryOf(encoded, call.basis, []) };
@@ -91,7 +92,7 @@ export class OwnLoad<V> {
     const outcome = value.then(
       (loaded) => shared(loaded).catch((): LoadOutcome => ({ kind: "unshared" })),
       (error): LoadOutcome =>
-        signal?.aborted ? { kind: "unshared" } : { kind: "failed", error, keepsStale: false },
+        signal?.aborted ? { kind: "unshared" } : { kind: "failed", error, keepsStale: false, version },
     );
     return { value, outcome };
   }
@@ -114,6 +115,7 @@ export class OwnLoad<V> {
   async #loadAndStore(token: Token, previous: Found | undefined): Promise<LoadResult<V>> {
     const { key, scope } = this.#task;
     const call = await this.#newCall(previous);
+    const version = scope.codec.version.text;
     this.#call = call;
     const limit = (): SharingLimit =>
       this.#isConfirmed || call.basis === Basis.source ? {} : { onlyBefore: token };
@@ -123,7 +125,7 @@ export class OwnLoad<V> {
     } catch (thrown) {
       const error = thrown as RingcacheError;
       await this.#fail(call, token, error, previous);
-      return { kind: "failed", error, keepsStale: !call.discardsStale, ...limit() };
+      return { kind: "failed", error, keepsStale: !call.discardsStale, version, ...limit() };
     }
     this.result = { value };
     this.isOldValueHandled = call.isSkipped && !call.discardsStale;
@@ -137,7 +139,7 @@ export class OwnLoad<V> {
     const endsPrevious = value === undefined || call.isExpired || call.discardsStale;
     if (previous !== undefined && !this.isOldValueHandled && endsPrevious)
       await this.#loads.removeIfUnchanged(key, previous).catch(ignored);
-    if (value === undefined) return { kind: "nothing", version: scope.codec.version.text, ...limit() };
+    if (value === undefined) return { kind: "nothing", version, ...limit() };
     return { kind: "value", value, found: stored, ...limit() };
   }
 
@@ -229,7 +231,15 @@ export class OwnLoad<V> {
     const { factory, key, rules, scope } = this.#task;
     const startedAtMs = this.#runtime.monotonicMs();
     const untilMs = startedAtMs + rules.hardTimeoutMs;
-    const own = { clusterId: this.#loads.clusterId, key, call, startedAtMs, untilMs, isFinished: false };
+    const own = {
+      clusterId: this.#loads.clusterId,
+      key,
+      version: scope.codec.version.text,
+      call,
+      startedAtMs,
+      untilMs,
+      isFinished: false,
+    };
     scope.counts.loads++;
     try {
       const value = await runFactory(own, () => call.invoke(factory, this.#runtime, rules.hardTimeoutMs));

@@ -35,7 +35,12 @@ export type LoadOutcome = SharingLimit &
     | { readonly kind: "found"; readonly found: Found }
     | { readonly kind: "nothing"; readonly version: string }
     | { readonly kind: "again" | "unshared" }
-    | { readonly kind: "failed"; readonly error: RingcacheError; readonly keepsStale: boolean }
+    | {
+        readonly kind: "failed";
+        readonly error: RingcacheError;
+        readonly keepsStale: boolean;
+        readonly version: string;
+      }
     | { readonly kind: "failedElsewhere"; readonly keepsStale: boolean }
   );
 

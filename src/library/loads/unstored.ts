@@ -16,7 +16,8 @@ const undecodableTimes = 3;
 const undecodableKept = 256;
 
 const remedies: Readonly<Record<string, string>> = {
-  FIELD_INVALID: "Return plain data, or give the cache a serializer for it.",
+  FIELD_INVALID: 'See "Serializers" in docs/reference/library.md.',
+  KEY_INVALID: "Pass plain data that nothing changes, or select it with the option key of memoize.",
   VALUE_TOO_LARGE: "Split the value over several keys.",
   VALUE_UNDECODABLE: "All processes need the same serializer, which must decode what it encodes.",
   MEMORY_FULL: "Raise maxMemory, or shorten the TTLs.",

@@ -1,0 +1,251 @@
+/** Converts a value to its JSON form and lists its types. Only what is known to come back unaltered is accepted. */
+import { types } from "node:util";
+import { described } from "../../config/options.ts";
+import { bare, builtInOf, classNameOf, isIrregular, isTransparent } from "./built-ins.ts";
+import type { Classes } from "./classes.ts";
+import { TypeListWriter, textOfLists, ValueType } from "./type-list.ts";
+import { temporalDetailOf, views } from "./type-restorer.ts";
+import { requireValueSize } from "./value-size.ts";
+
+type Fields = Record<string, unknown>;
+/** Where a part of the value is: a field's name, an element's index, or "" for the whole. */
+type Place = string | number;
+
+/** Circular references are looked for only from this depth on, which costs ordinary values nothing. */
+const circularFromDepth = 32;
+const longListFrom = 8;
+const searchedMax = 16;
+const anyArray = ["[]"];
+const temporalPrefix = "Temporal.";
+const negativeZero = JSON.rawJSON("-0");
+/** Unlike `Object.hasOwn`, V8 optimizes this away within a for-in loop. */
+const hasOwn = Object.prototype.hasOwnProperty;
+const { isProxy } = types;
+const { getOwnPropertyDescriptor, getOwnPropertyNames, values } = Object;
+
+export class TypeRecorder {
+  #first: TypeListWriter | undefined;
+  #second: TypeListWriter | undefined;
+  #position = 0;
+  /** With two bytes for each position, this is a lower bound of the text's size. */
+  #extraBytes = -1;
+  #depth = 0;
+  #ancestors: Set<object> | undefined;
+  /** The field names of the rows that have been searched for hidden fields. Undefined until a long list is met. */
+  #searched: (readonly string[])[] | undefined;
+  readonly #classes: Classes;
+  readonly #listedBytesMax: number;
+
+  constructor(classes: Classes, listedBytesMax: number) {
+    this.#classes = classes;
+    this.#listedBytesMax = listedBytesMax;
+  }
+
+  get lists(): string {
+    return textOfLists(this.#first, this.#second);
+  }
+
+  /** Throws VALUE_TOO_LARGE unless this much more can fit. Call it before allocating in proportion to a part's size. */
+  requireRoom(sizeBytes: number): void {
+    requireValueSize(2 * this.#position + this.#extraBytes + sizeBytes);
+  }
+
+  /** Returns the JSON form, which shares the parts that need no change. */
+  jsonOf(value: unknown, place: Place): unknown {
+    if (typeof value === "object" && value !== null) return this.#objectOf(value, place);
+    if (this.#countIfPrimitive(value)) return value;
+    if (typeof value === "bigint") return this.#typed(ValueType.bigint, String(value));
+    if (value === undefined) return this.#typed(ValueType.undefined, null);
+    if (typeof value !== "number") refuse(place, described(value));
+    if (value !== 0) return this.#typed(nonFiniteTypeOf(value), null);
+    this.#position++;
+    return negativeZero;
+  }
+
+  /** Returns whether JSON has the value as it is. */
+  #countIfPrimitive(value: unknown): boolean {
+    if (typeof value === "string") this.#extraBytes += value.length;
+    else if (typeof value === "number") {
+      if (Number.isInteger(value)) {
+        if (value === 0 && 1 / value < 0) return false;
+      } else if (Number.isFinite(value)) this.#extraBytes += 2;
+      else return false;
+    } else if (typeof value !== "boolean" && value !== null) return false;
+    this.#position++;
+    return true;
+  }
+
+  /** Lists the type of the next value. The types that format 1 lacks go into the second list, which its readers skip. */
+  #list(type: ValueType, detail?: string, isSkippable = type > ValueType.negativeInfinity): void {
+    if (isSkippable) this.#second ??= new TypeListWriter();
+    else this.#first ??= new TypeListWriter();
+    (isSkippable ? this.#second : this.#first)!.add(this.#position + 1, type, detail);
+  }
+
+  #typed<T>(type: ValueType, json: T, detail?: string): T {
+    this.#list(type, detail);
+    this.#position++;
+    if (typeof json === "string") this.#extraBytes += json.length;
+    return json;
+  }
+
+  #objectOf(value: object, place: Place): unknown {
+    this.requireRoom(0);
+    if (isProxy(value)) refuse(place, "a proxy");
+    if (++this.#depth > circularFromDepth) {
+      this.#ancestors ??= new Set();
+      if (this.#ancestors.has(value))
+        throw new TypeError('a circular reference needs serializer: "structured"');
+      this.#ancestors.add(value);
+    }
+    // These tests are faster than reading the prototype. `#fieldsOf` notices an object that inherits from a plain one.
+    const type = value.constructor;
+    let json: unknown;
+    if (type === Object) json = this.#fieldsOf(value as Fields, place, true);
+    else if (type === Array && Array.isArray(value)) json = this.#arrayOf(value, place);
+    else json = this.#otherOf(value, place);
+    if (this.#depth-- > circularFromDepth) this.#ancestors!.delete(value);
+    return json;
+  }
+
+  #otherOf(value: object, place: Place): unknown {
+    const type = builtInOf(value);
+    if (type === "Array") return this.#arrayOf(value as unknown[], place);
+    if (type === "Object") return this.#fieldsOf(value as Fields, place);
+    if (type === bare) {
+      this.#list(ValueType.bare);
+      return this.#fieldsOf(value as Fields, place);
+    }
+    if (type === "Buffer" || type === "ArrayBuffer" || views.has(type)) return this.#bytesOf(value, type);
+    if (type === "" || hasFields(value)) return this.#instanceOf(value, place);
+    if (type === "Date")
+      return this.#typed(ValueType.date, Number.isNaN(+value) ? null : (value as Date).toISOString());
+    if (type === "URL") return this.#typed(ValueType.url, String(value));
+    if (type.startsWith(temporalPrefix)) {
+      const detail = temporalDetailOf(value, type.slice(temporalPrefix.length));
+      return this.#typed(ValueType.temporal, String(value), detail);
+    }
+    if (type !== "Map" && type !== "Set") return this.#instanceOf(value, place);
+    const members = value as Set<unknown>;
+    this.requireRoom((type === "Map" ? 6 : 2) * members.size);
+    this.#list(type === "Map" ? ValueType.map : ValueType.set);
+    return this.#elementsOf([...members]);
+  }
+
+  #bytesOf(value: object, type: string): unknown {
+    const bytes = ArrayBuffer.isView(value)
+      ? Buffer.from(value.buffer, value.byteOffset, value.byteLength)
+      : Buffer.from(value as ArrayBuffer);
+    this.#extraBytes += bytes.length;
+    this.requireRoom(0);
+    const data = bytes.length > this.#listedBytesMax ? bytes.toString("base64") : bytes.toJSON().data;
+    return this.#typed(ValueType.bytes, { type, data });
+  }
+
+  #instanceOf(value: object, place: Place): unknown {
+    const listed = this.#classes.of(value);
+    if (listed === undefined) refuseInstance(value, place);
+    const text = listed.textOf(value);
+    if (text !== undefined) return this.#typed(ValueType.instance, text, listed.name);
+    if (!listed.isTransparent)
+      refuse(place, `an instance of ${listed.name}, which has private members or extends a built-in class`);
+    // A reader that skipped the type would expose the fields that `toJSON` hides.
+    this.#list(ValueType.instance, listed.name, !("toJSON" in value));
+    const json = this.#fieldsOf(value as Fields, place);
+    return json === value ? { ...json } : json;
+  }
+
+  #fieldsOf(value: Fields, place: Place, mayInherit = false): Fields {
+    const names = getOwnPropertyNames(value);
+    if (!this.#isLikeEarlier(names)) {
+      if (mayInherit && Object.getPrototypeOf(value) !== Object.prototype)
+        refuse(place, "an object that inherits from another");
+      refuseHiddenFields(value, names, place);
+    }
+    const fields = values(value);
+    if (fields.length !== names.length) refuse(place, "an object with a non-enumerable field");
+    this.#position++;
+    let json = value;
+    for (let i = 0; i < fields.length; i++) {
+      const given = fields[i];
+      const name = names[i]!;
+      this.#extraBytes += name.length;
+      if (this.#countIfPrimitive(given)) continue;
+      const field = this.jsonOf(given, name);
+      if (field === given) continue;
+      if (json === value) json = { ...value };
+      json[name] = field;
+    }
+    return json;
+  }
+
+  /** The search for hidden fields costs as much as the rest of the encoding, so the like rows of a long list share one. */
+  #isLikeEarlier(names: readonly string[]): boolean {
+    if (this.#searched === undefined) return false;
+    for (const searched of this.#searched) if (areEqual(searched, names)) return true;
+    if (this.#searched.length < searchedMax) this.#searched.push(names);
+    return false;
+  }
+
+  #arrayOf(value: unknown[], place: Place): unknown[] {
+    this.requireRoom(2 * value.length);
+    if (!this.#isLikeEarlier(anyArray) && isIrregular(value))
+      refuse(place, "an array with holes or named fields");
+    return this.#elementsOf(value);
+  }
+
+  #elementsOf(value: unknown[]): unknown[] {
+    this.#position++;
+    if (value.length >= longListFrom && typeof value[0] === "object") this.#searched ??= [];
+    let json = value;
+    for (let i = 0; i < value.length; i++) {
+      const given = value[i];
+      if (this.#countIfPrimitive(given)) continue;
+      if (given === undefined && !(i in value)) refuse(i, "missing from its array");
+      const element = this.jsonOf(given, i);
+      if (element === given) continue;
+      if (json === value) json = Array.from(value);
+      json[i] = element;
+    }
+    return json;
+  }
+}
+
+function refuseHiddenFields(value: Fields, names: readonly string[], place: Place): void {
+  if (Object.getOwnPropertySymbols(value).length > 0) refuse(place, "an object with a symbol as a key");
+  for (const name of names)
+    if (getOwnPropertyDescriptor(value, name)!.writable === undefined) refuse(name, "a getter or setter");
+}
+
+function areEqual(one: readonly string[], other: readonly string[]): boolean {
+  if (one.length !== other.length) return false;
+  for (let i = 0; i < one.length; i++) if (one[i] !== other[i]) return false;
+  return true;
+}
+
+function hasFields(value: object): boolean {
+  for (const name in value) if (hasOwn.call(value, name)) return true;
+  return false;
+}
+
+function nonFiniteTypeOf(value: number): ValueType {
+  if (Number.isNaN(value)) return ValueType.nan;
+  return value > 0 ? ValueType.infinity : ValueType.negativeInfinity;
+}
+
+function refuseInstance(value: object, place: Place): never {
+  if (typeof (value as Fields).then === "function") refuse(place, "a promise, which needs await");
+  const name = classNameOf(value);
+  if (Array.isArray(value)) refuse(place, `an instance of ${name}: copy it with [...rows]`);
+  if (builtInOf(value) !== "")
+    refuse(place, `${described(value)}${hasFields(value) ? " with fields of its own" : ""}`);
+  const isListable = /^\S+$/.test(name) && ("toJSON" in value || isTransparent(Object.getPrototypeOf(value)));
+  const cure = isListable ? `add the option classes: { ${name} }, or ` : "";
+  refuse(place, `an instance of ${name}: ${cure}convert it to plain data`);
+}
+
+function refuse(place: Place, what: string): never {
+  const where =
+    place === "" ? "it" : typeof place === "number" ? "an element" : `the field ${described(place)}`;
+  throw new TypeError(`${where} is ${what}`);
+}
