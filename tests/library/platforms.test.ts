@@ -83,6 +83,34 @@ test.each([
   },
 );
 
+test("a hot reload in Vite is refused a memoized function's name, until it has the option that the error names", async () => {
+  for (const [file, option] of [
+    ["plain", ""],
+    ["redefined", "redefine: true"],
+  ]) {
+    write(
+      `${file}.js`,
+      `import { sharedCache } from "ringcache";
+      export const cache = sharedCache({ coordination: "${store.url}", platform: "vite-memoize", partitions: 8 });
+      export const double = cache.memoize((n) => 2 * n, { name: "${file}", ttl: "1m", ${option} });`,
+    );
+  }
+  const output = await outputOf(`
+    import { createServer } from ${JSON.stringify(import.meta.resolve("vite"))};
+    const vite = await createServer({
+      ...{ root: ${JSON.stringify(project)}, configFile: false, logLevel: "silent", appType: "custom" },
+      server: { middlewareMode: true, ws: false, watch: null },
+    });
+    const results = [];
+    for (const file of ["/plain.js", "/plain.js", "/redefined.js", "/redefined.js"]) {
+      vite.moduleGraph.invalidateAll();
+      results.push(await vite.ssrLoadModule(file).then(({ double }) => double(21), (error) => error.message));
+    }
+    console.log(JSON.stringify(results));
+    await vite.close();`);
+  expect(output).toEqual([42, expect.stringContaining("pass redefine: true"), 42, 42]);
+});
+
 test("adapters that are given options start the thread, and share its node with sharedCache", async () => {
   const output = await outputOf(`
     import { sharedCache } from "ringcache";

@@ -37,11 +37,19 @@ export function textOf(value: unknown, depth = 0, fieldName = ""): string {
   return fieldsTextOf(value, depth, fieldName);
 }
 
+/** Whether the list has only strings and finite positive numbers. */
+export function isIdList(list: readonly unknown[]): boolean {
+  const { length } = list;
+  for (let i = 0; i < length; i++) {
+    const id = list[i];
+    if (typeof id === "number" ? !(id > 0 && id < Infinity) : typeof id !== "string") return false;
+  }
+  return true;
+}
+
 function listTextOf(list: readonly unknown[], depth: number): string {
-  let plain = 0;
-  while (typeof list[plain] === "string" || Number.isFinite(list[plain])) plain++;
   // A list of IDs has the same text as JSON, which is much faster to produce.
-  if (plain === list.length) return JSON.stringify(list);
+  if (isIdList(list)) return JSON.stringify(list);
   let text = "[";
   for (let i = 0; i < list.length; i++) text += (i === 0 ? "" : ",") + textOf(list[i], depth + 1);
   return `${text}]`;
@@ -49,12 +57,16 @@ function listTextOf(list: readonly unknown[], depth: number): string {
 
 function fieldsTextOf(value: object, depth: number, fieldName: string): string {
   if (Object.getOwnPropertySymbols(value).length > 0) throw refusal("an object with symbols as keys");
-  const texts: string[] = [];
-  for (const name of Object.keys(value)) {
+  const fields = Object.keys(value).map((name) => ({ name, quoted: JSON.stringify(name) }));
+  if (fields.length > 1 && !isSortOrder(value, fieldName))
+    fields.sort((a, b) => (a.quoted < b.quoted ? -1 : 1));
+  // Sorting or joining the fields' texts would copy them.
+  let text = "";
+  for (const { name, quoted } of fields) {
     const field: unknown = Reflect.get(value, name);
-    if (field !== undefined) texts.push(`${JSON.stringify(name)}:${textOf(field, depth + 1, name)}`);
+    if (field !== undefined) text += `${text && ","}${quoted}:${textOf(field, depth + 1, name)}`;
   }
-  return `{${(texts.length < 2 || isSortOrder(value, fieldName) ? texts : texts.sort()).join()}}`;
+  return `{${text}}`;
 }
 
 /** Whether the object lists sort columns, whose order matters: `{ name: "ASC" }` in SQL's ORMs, or `sort: { name: 1 }` in MongoDB. */

@@ -4,6 +4,7 @@
  */
 import { hash } from "node:crypto";
 import { types } from "node:util";
+import { isIdList } from "./argument-digest.ts";
 import {
   bare,
   builtInOf,
@@ -76,6 +77,7 @@ export class ArgumentForms {
 
   #elementsOf(value: readonly unknown[], showsData: boolean): string {
     if (isIrregular(value)) throw new HiddenState("an array with holes or named fields");
+    if (!showsData && isIdList(value)) return "[]";
     let form = `[${showsData ? value.length : ""}`;
     for (let i = 0; i < value.length; i++) {
       const element = this.#formOf(value[i], showsData);

@@ -69,6 +69,17 @@ test("the NestJS application gives values its TTL, and repeats a request without
   for (const path of ["/products", "/products/1"]) await expectCost(app, () => get(app, path), 0);
 });
 
+test.each([
+  ["as printed", "classes: { User }", ["user:7"]],
+  ["without its classes", "", []],
+])("the recipe for entities never sends the password hash, %s", async (_, option, keys) => {
+  const apps = await startApplication(recipe("Entities").replace("classes: { User }", option));
+  for (const app of [...apps, ...apps]) expect(await get(app, "/users/7")).toEqual({ id: "7" });
+  expect(await apps[1].keys()).toEqual(keys);
+  const warnings = () => apps[0].program.stderr.match(/add the option classes: \{ User \}/g) ?? [];
+  await expect.poll(warnings).toHaveLength(1 - keys.length);
+});
+
 test("the throttling recipe counts the requests of all processes, and sends the guard's headers", async () => {
   const apps = await startApplication(recipe("Throttling"));
   const responses: Response[] = [];
