@@ -105,7 +105,7 @@ const singleKeys = [
 /** @type {Step} */
 const memoizing = ({ cache, names, n }) => ({
   ids: names(n),
-  list: cache.memoize(async () => 1, { name: "list", ...hour }),
+  list: cache.memoize(async () => 1, { name: "list", redefine: true, ...hour }),
 });
 
 // biome-ignore format: one row per case
@@ -140,8 +140,8 @@ const manyKeys = [
   amongEntries("Cache.clear of an empty namespace", ({ cache }) => cache.namespace("empty").clear(), ({ redis }) => scanAll(redis, "empty:*")),
   linear("Cache.memoize, hit, with N IDs", 50, ({ list, ids }) => list(ids), { setUp: memoizing }),
   linear("Memoized.invalidate with N IDs", 50, ({ list, ids }) => list.invalidate(ids), { setUp: memoizing }),
-  linear("Memoized.clear of N results", 10, ({ cache, i }) => cache.memoize(() => 1, { name: `list${i}`, ...hour }).clear(), {
-    before: ({ cache, names, n, i }) => Promise.all(names(n).map(cache.memoize(() => 1, { name: `list${i}`, key: (id) => id, ...hour }))),
+  linear("Memoized.clear of N results", 10, ({ cache, i }) => cache.memoize(() => 1, { name: `list${i}`, redefine: true, ...hour }).clear(), {
+    before: ({ cache, names, n, i }) => Promise.all(names(n).map(cache.memoize(() => 1, { name: `list${i}`, redefine: true, key: (id) => id, ...hour }))),
   }),
 ];
 

@@ -3,7 +3,8 @@ import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import { oldestPeer } from "../config/release.ts";
 import { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
-import { Codec, overCodec } from "./encoding/codec.ts";
+import { digestOf } from "./encoding/argument-digest.ts";
+import { Codec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
 import type { Factory } from "./loads/factory-call.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
@@ -69,6 +70,15 @@ export function signalKeyOf(scope: Scope<unknown>, name: string, endsWithResults
   return new SignalKey(scope.host, prefix, name, endsWithResults);
 }
 
+function resultCodecOf(codec: Codec<unknown>): Codec<unknown> {
+  // A process without the classes must miss, because 0.10.0 would read the instances as plain objects.
+  if (codec.options.classes !== undefined)
+    return new Codec({ ...codec.options, version: digestOf(`classes ${codec.version.text}`) });
+  return isBuiltIn(codec.serializer)
+    ? new Codec({ ...codec.options, serializer: "structured" }, false)
+    : codec;
+}
+
 /** The cached results from one source. All sources are counted together, as the namespace `queries`. */
 export class QueryResults {
   readonly serializer: Serializer<unknown>;
@@ -80,14 +90,16 @@ export class QueryResults {
       namespace,
       counts: host.handle.namespaces.builtIn("queries"),
       prefix: namespace + separator + sourceId + separator,
-      codec: isBuiltIn(codec.serializer)
-        ? new Codec(overCodec(codec, { serializer: "structured" }), false)
-        : codec,
+      codec: resultCodecOf(codec),
       defaults: defaults && { ...defaults, stale: 0 },
       // Invalidations don't wait for an eventual near cache.
       policy: host.handle.near?.options.isEventual === true ? { ...policy, near: false } : policy,
     });
-    this.serializer = this.#scope.codec.serializer;
+    const own = this.#scope.codec;
+    this.serializer = {
+      encode: (value) => own.encode(value).bytes,
+      decode: (bytes) => own.decodeRetained(bytes, ""),
+    };
   }
 
   /** The number of tags that every result gets from the cache's `defaults` and `version`. */

@@ -142,7 +142,7 @@ export class QueryReader {
       alteration === undefined
         ? this.#addTags(state, query, seen, context, results)
         : {
-            message: `${alteration}. Return plain data, such as the rows alone, or give the cache a serializer that preserves it`,
+            message: `${alteration}. Return plain data, such as the rows alone, or give the cache classes or a serializer that preserves it`,
           };
     if (problem === undefined) return value;
     this.#warnings.bypassed(problem, "Some queries");

@@ -11,7 +11,7 @@ export const optionGroups: Readonly<Record<string, readonly string[]>> = {
     "data",
     "role",
   ],
-  Values: ["serializer", "compress", "version"],
+  Values: ["serializer", "classes", "compress", "version"],
   Memory: ["eviction", "noEvict", "maxBuffers"],
   "Logging and errors": ["log", "onError", "slowLogThresholdMs"],
   "Membership and placement": ["node", "partitions", "zone", "machine", "membersLost"],

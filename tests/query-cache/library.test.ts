@@ -87,6 +87,18 @@ test("a value that the serializer would alter is returned as it is, uncached, wi
   ]);
 });
 
+test("a result with a listed class is cached", async () => {
+  const { sql, warnings, cache, urlFor } = await installed();
+  const rows = await sql("SELECT interval '1 day' AS wait");
+  const classes = { Interval: rows[0].wait.constructor };
+  const queries = queryCache(cache.namespace("listed", { classes }), { url: urlFor(), tables });
+  let loads = 0;
+  const read = () => queries.getOrSet("k", () => ++loads && rows, options);
+  await expect.poll(async () => loads === (await read().then(() => loads))).toBe(true);
+  expect([await read(), warnings]).toStrictEqual([rows, []]);
+  expect(await read()).not.toBe(rows);
+});
+
 test("a result of Object.groupBy, which has no prototype, is returned uncached with a warning", async () => {
   const { queries, warnings } = await installed();
   const groups = Object.groupBy([{ id: 7 }], () => "tea");

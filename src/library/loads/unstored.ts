@@ -1,6 +1,6 @@
 /** Reports loaded values that can't be stored or read back, whose only other symptom is a factory run per call, and refreshes that fail unseen. */
 
-import { isError, RingcacheError } from "../../base/errors.ts";
+import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
 import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { defaultLog, warnUnlessLogged } from "../../telemetry/default-log.ts";
@@ -78,8 +78,10 @@ export class UnstoredReporter {
   }
 
   #warn(code: string, { namespace }: NamespaceCounts, why: unknown): void {
-    if (this.#warnedCodes.has(code)) return;
-    this.#warnedCodes.add(code);
+    // Each class needs a cure of its own.
+    const topic = code + (/classes: \{ .* \}/.exec(messageOf(why)) ?? "");
+    if (this.#warnedCodes.has(topic)) return;
+    this.#warnedCodes.add(topic);
     const remedy = remedies[code] ?? "Pass onError to find the keys.";
     const message = `a loaded value${placeOf(namespace)} can't be cached, so its factory runs for every call: ${redactedMessageOf(why)}. ${remedy}`;
     warnUnlessLogged(this.#log, message, "RINGCACHE_VALUE");
