@@ -92,9 +92,14 @@ export class RingcacheSessionStore<Stored = Record<string, unknown>> extends Eve
   get<Data>(id: string, callback: Callback<Data | null>): void {
     // `@fastify/session` never calls `touch`, so reads renew its sessions. They always have a `sameSite`.
     const renews = ({ cookie }: SessionData) => this.generate === undefined && cookie?.sameSite !== undefined;
+    const sessions = this.#sessions;
     settle(
-      this.#sessions.read(id, renews).then((data) => (data as Data | undefined) ?? null),
-      callback,
+      sessions.read(id, renews).then((data) => data ?? null),
+      // Both libraries run the rest of the request from this callback.
+      (error, data) =>
+        error === null
+          ? sessions.runAs(sessions.origins.logins.get(data!), () => callback(null, data as Data | null))
+          : callback(error),
     );
   }
 
@@ -144,7 +149,7 @@ export class RingcacheSessionStore<Stored = Record<string, unknown>> extends Eve
 
   /**
    * Removes all sessions for which `userOf` returns this ID, without a scan. Requests that are still running, in any process,
-   * can't save them again. Rejects with OPTION_INVALID if the store has no `userOf`.
+   * can't save them again, or carry the user into a regenerated session. Only the request that makes this call can. Rejects with OPTION_INVALID if the store has no `userOf`.
    */
   destroyUser(user: string | number | bigint): Promise<void> {
     return this.#sessions.deleteOfUser(user);
@@ -168,10 +173,13 @@ export class RingcacheSessionStore<Stored = Record<string, unknown>> extends Eve
 
   /** Called by express-session. */
   regenerate(request: { readonly sessionID: string }, callback: Callback): void {
-    this.destroy(request.sessionID, (error) => {
-      this.generate?.(request);
-      callback(error);
-    });
+    // Middleware may have lost the request's async context.
+    this.#sessions.runAs(this.#sessions.origins.logins.get(request), () =>
+      this.destroy(request.sessionID, (error) => {
+        this.generate?.(request);
+        callback(error);
+      }),
+    );
   }
 
   /** Part of express-session's store interface: the session with that id, outside a request. */
@@ -194,7 +202,7 @@ export class RingcacheSessionStore<Stored = Record<string, unknown>> extends Eve
       ...data,
       cookie: Object.assign(Object.create(cookiePrototype), { path: "/", httpOnly: true }, attributes, times),
     });
-    this.#sessions.origins.recordDerived(session, data);
+    this.#sessions.origins.recordDerived(session, data, request);
     this.#responses.watch(session);
     Object.assign(request, { session });
     return session as Session;

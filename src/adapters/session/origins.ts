@@ -6,6 +6,7 @@ import { systemRuntime } from "../../base/runtime.ts";
 import { type Lifetime, lifetimeOf, type SessionData } from "./data.ts";
 import { isFromCookie, makeTraceable, requestOf, sourceOf } from "./fastify.ts";
 import type { StoredSession } from "./stored-session.ts";
+import type { Login } from "./users.ts";
 
 export interface Origin {
   readonly id: string;
@@ -24,6 +25,8 @@ export interface Origin {
 export class Origins {
   /** Keyed by the stored data, the session object or the Fastify request. */
   readonly #origins = new WeakMap<object, Origin>();
+  /** Keyed by the stored data or the Express request. */
+  readonly logins: WeakMap<object, Login> = new WeakMap();
   #hasLoaded = false;
   #hasTraced = false;
 
@@ -38,18 +41,25 @@ export class Origins {
     return { id, isLoaded: true, atMs: 0, lifetime: { ...lifetimeOf(session), expiresAtMs: 0 } };
   }
 
-  recordLoaded(id: string, data: SessionData, stored?: StoredSession): void {
+  /** The login with which the request of a session began, even if it has regenerated its session since. */
+  loginOf(session: object): Login | undefined {
+    return this.logins.get(sourceOf(session) ?? Reflect.get(session, "req"));
+  }
+
+  recordLoaded(id: string, data: SessionData, stored?: StoredSession, login?: Login): void {
     this.#hasLoaded = true;
+    if (login !== undefined) this.logins.set(data, login);
     this.#origins.set(data, originOf(id, data, true, stored));
     makeTraceable(data, () => {
       this.#hasTraced = true;
     });
   }
 
-  /** Records that `session` was built from `data`. */
-  recordDerived(session: object, data: object): void {
-    const origin = this.#origins.get(data);
+  /** Records that the `session` of an Express request was built from `data`. */
+  recordDerived(session: object, data: object, request: object): void {
+    const [origin, login] = [this.#origins.get(data), this.logins.get(data)];
     if (origin !== undefined) this.#origins.set(session, origin);
+    if (login !== undefined) this.logins.set(request, login);
   }
 
   /** Records a session's first save. If `write` fails, the session is new again, so that the application can retry. */

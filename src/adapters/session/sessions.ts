@@ -34,7 +34,7 @@ import { replacedIdOf, withoutOriginalExpires } from "./fastify.ts";
 import { type Origin, Origins } from "./origins.ts";
 import type { Renewals } from "./renewals.ts";
 import { decodeSession, StoredSession } from "./stored-session.ts";
-import { SessionUsers } from "./users.ts";
+import { type Login, SessionUsers } from "./users.ts";
 
 /** A request shorter than this saves changes without rereading the entry, so it may shorten the TTL by up to this much. */
 const longRequestMs = 1_000;
@@ -50,6 +50,8 @@ export class Sessions {
   readonly #users: SessionUsers | undefined;
   /** Serializes a session's conditional writes, which would otherwise conflict between a page's parallel requests. */
   readonly #writes = new PendingWrites();
+  /** The writes that wait for the check of a login, which a delete must not overtake. */
+  readonly #checkedWrites = new PendingWrites();
   /** The empty sessions that {@link saveRegenerated} has stored, which still count as new. */
   readonly #provisional = new WeakSet<object>();
 
@@ -74,13 +76,14 @@ export class Sessions {
       userOf &&
       new SessionUsers(
         userOf,
-        this.#backend.prefix,
+        this.#backend,
         cache.namespace(`${namespace}-logouts`, { ...options, serializer: "string", evict }),
       );
   }
 
   /** `renews` says whether the read restarts the `ttl` of a session whose cookie has no expiry. */
   async read(id: string, renews?: (data: SessionData) => boolean): Promise<SessionData | undefined> {
+    const askedAtMs = systemRuntime.wallMs();
     const record = await this.#backend.read(id);
     if (record === undefined || record.isStale) return undefined;
     const value = decodeSession(record, id);
@@ -98,8 +101,15 @@ export class Sessions {
         throwUnlessFull,
       );
     }
-    this.origins.recordLoaded(id, data, stored);
+    const login = tag === undefined ? undefined : this.#users!.loginOf(id, tag, askedAtMs);
+    this.origins.recordLoaded(id, data, stored, login);
     return data;
+  }
+
+  /** Calls `run` as code of the request that has this login. */
+  runAs(login: Login | undefined, run: () => void): void {
+    if (login === undefined) run();
+    else this.#users!.current.run(login, run);
   }
 
   async all(): Promise<Record<string, SessionData>> {
@@ -132,6 +142,8 @@ export class Sessions {
     const isProvisional = this.#provisional.delete(data) && replacedIdOf(data) === undefined;
     if (isProvisional && (await this.#find(id)) === undefined)
       return await this.#create(id, data).then(() => true);
+    const login = generationOf(data) === generation ? undefined : this.origins.loginOf(data);
+    if (login !== undefined) await this.#users!.leave(login);
     let isSaved = false;
     await this.#retryOnConflict(id, origin, async (stored) => {
       if ((stored.generation ?? id) !== generation) return true;
@@ -172,6 +184,10 @@ export class Sessions {
   }
 
   async delete(id: string): Promise<void> {
+    const login = this.#users?.current.getStore();
+    const checked = this.#checkedWrites.settled(id);
+    if (login?.id === id) await this.#users!.leave(login);
+    if (checked !== undefined) await checked;
     await this.entries.delete(id);
   }
 
@@ -232,7 +248,33 @@ export class Sessions {
     if (ttlMs <= 0) return await this.delete(id);
     // Empty sessions are evictable, because anonymous requests can create any number of them.
     const entries = isRequestSession(data) && isEmpty(data) ? this.#evictable : this.entries;
-    await entries.set(id, withoutOriginalExpires(data), this.#entryOptions(data, ttlMs));
+    await this.#unlessLoggedOut(id, data, async () => {
+      await entries.set(id, withoutOriginalExpires(data), this.#entryOptions(data, ttlMs));
+      return true;
+    });
+  }
+
+  /**
+   * Returns the result of `write`. If the write would carry its request's login into a new session although the user has been
+   * logged out, it deletes that session instead, and returns false.
+   */
+  async #unlessLoggedOut(id: string, data: SessionData, write: () => Promise<boolean>): Promise<boolean> {
+    const users = this.#users;
+    const login = users && this.origins.loginOf(data);
+    const isReplaced = login !== undefined && (login.id !== id || login.lastLogout !== undefined);
+    if (!isReplaced || users!.tagOf(data) !== login.tag) return await write();
+    let isKept = false;
+    await this.#checkedWrites.add(id, async () => {
+      const wasValid = await users!.isValid(login);
+      if (wasValid && !(await write())) return;
+      try {
+        // A logout may have come between the check and the write.
+        isKept = wasValid && (await users!.isValid(login));
+      } finally {
+        if (!isKept) await this.entries.delete(id);
+      }
+    });
+    return isKept;
   }
 
   async #update(origin: Origin, data: SessionData): Promise<void> {
@@ -291,7 +333,8 @@ export class Sessions {
         })
       ).stored;
     try {
-      if (hasReturned || !isEmpty(data)) return await write(this.entries);
+      if (hasReturned || !isEmpty(data))
+        return await this.#unlessLoggedOut(id, data, () => write(this.entries));
     } catch (error) {
       if (!isFull(error) || !isEmpty(data)) throw error;
     }

@@ -23,11 +23,21 @@ const logInAs =
 async function twoSites(library: Library) {
   const { cache, advance } = await cacheWithClock();
   const store = new RingcacheSessionStore(cache, options);
-  const [one, other] = [
-    await startSite(library, store),
-    await startSite(library, new RingcacheSessionStore(cache, options)),
-  ];
-  return { cache, advance, store, one, other };
+  const elsewhere = new RingcacheSessionStore(cache, options);
+  const [one, other] = [await startSite(library, store), await startSite(library, elsewhere)];
+  return { cache, advance, store, elsewhere, one, other };
+}
+
+const rotate: Handler = (request) => call(request.session, "regenerate").then(() => logIn(request));
+
+/** `@fastify/session` 11.2 reports that a session has ended. */
+function ignoreEnded(error: { code?: string }): void {
+  if (error.code !== "ENOENT") throw error;
+}
+
+async function usersOf(store: RingcacheSessionStore): Promise<unknown[]> {
+  const sessions = await call<Record<string, { user?: unknown }>>(store, "all");
+  return Object.values(sessions).flatMap(({ user }) => user ?? []);
 }
 
 describe.each(libraries)("with %s", (library) => {
@@ -74,6 +84,78 @@ describe.each(libraries)("with %s", (library) => {
     ]);
   });
 
+  test.each([
+    ["before it regenerates", 0],
+    ["after it has regenerated", 1],
+    ["after it has saved the new session", 2],
+    ["after it has regenerated again", 3],
+  ])("a request doesn't carry its login into a new session if the user is logged out %s", async (_, at) => {
+    const { store, elsewhere, one, other } = await twoSites(library);
+    const steps = ["regenerate", "save", "regenerate"];
+    const { cookie } = await one(
+      async (request) => {
+        for (const step of steps.slice(0, at)) await call(request.session, step);
+        await elsewhere.destroyUser("alice");
+        if (at === 0) await call(request.session, "regenerate").catch(ignoreEnded);
+        logIn(request);
+      },
+      (await one(logIn)).cookie,
+    );
+    expect((await other(userOf, cookie)).result).toBeUndefined();
+    expect(await usersOf(store)).toEqual([]);
+  });
+
+  test("no login survives destroyUser, however its steps interleave with those of regenerating requests", async () => {
+    const { store, one } = await twoSites(library);
+    for (let ticks = 0; ticks < 60; ticks++) {
+      const started = Promise.withResolvers<void>();
+      const wait = async (count: number) => {
+        await started.promise;
+        for (let i = 0; i < count; i++) await undefined;
+      };
+      const loggedOut = wait(30).then(() => store.destroyUser("alice"));
+      await one(
+        async (request) => {
+          started.resolve();
+          await wait(ticks);
+          await call(request.session, "regenerate").catch(ignoreEnded);
+          logIn(request);
+          await call(request.session, "save").catch(ignoreEnded);
+        },
+        (await one(logIn)).cookie,
+      );
+      await loggedOut;
+      expect(await usersOf(store), `after ${ticks} ticks`).toEqual([]);
+    }
+  });
+
+  test("a login that follows destroyUser can regenerate its session, and a request can switch to another user", async () => {
+    const { store, elsewhere, one, other } = await twoSites(library);
+    await store.destroyUser("alice");
+    const rotated = await one(rotate, (await one(logIn)).cookie);
+    expect((await other(userOf, rotated.cookie)).result).toBe("alice");
+    const switched = await one(async (request) => {
+      await call(request.session, "regenerate");
+      await elsewhere.destroyUser("alice");
+      logInAs("bob")(request);
+    }, rotated.cookie);
+    expect((await other(userOf, switched.cookie)).result).toBe("bob");
+  });
+
+  test("a request's own destroyUser doesn't undo another request's", async () => {
+    const { store, elsewhere, one } = await twoSites(library);
+    await one(
+      async (request) => {
+        await call(request.session, "regenerate");
+        await elsewhere.destroyUser("alice");
+        await store.destroyUser("alice");
+        logIn(request);
+      },
+      (await one(logIn)).cookie,
+    );
+    expect(await usersOf(store)).toEqual([]);
+  });
+
   test("destroyUser also ends the sessions that a release without userOf has stored", async () => {
     const { cache, store, one } = await twoSites(library);
     const previous = await startSite(library, new RingcacheSessionStore(cache));
@@ -95,6 +177,26 @@ describe.each(libraries)("with %s", (library) => {
       startSite(library, new RingcacheSessionStore(cache.namespace("app", { version })));
     const { cookie } = await (await siteOf(1))(logIn);
     expect((await (await siteOf(2))(userOf, cookie)).result).toBe("alice");
+  });
+});
+
+describe.each(["express-session", "fastify-session-11.1"] as const)("with %s", (library) => {
+  test("a request can keep its own device logged in, by regenerating its session after destroyUser", async () => {
+    const { store, one, other } = await twoSites(library);
+    const { cookie } = await one(
+      (request) => store.destroyUser("alice").then(() => rotate(request)),
+      (await one(logIn)).cookie,
+    );
+    expect((await other(userOf, cookie)).result).toBe("alice");
+  });
+
+  test("parallel requests can regenerate one session, although its user was once logged out", async () => {
+    const { advance, store, one, other } = await twoSites(library);
+    await store.destroyUser("alice");
+    advance(3_600_000);
+    const { cookie } = await one(logIn);
+    const slow = await one((request) => other(rotate, cookie).then(() => rotate(request)), cookie);
+    expect((await other(userOf, slow.cookie)).result).toBe("alice");
   });
 });
 

@@ -3,26 +3,50 @@
  *
  * A session that was stored without `userOf`, as by the application's previous release, has no tag. A logout therefore
  * also leaves a record, which such a session must pass at its next read.
+ *
+ * The record also stops a request that carries its user into a regenerated session, which an invalidation may miss. A logout
+ * invalidates the tag before and after it writes the record. So the request either finds its old session gone, or finds a new
+ * record after it has saved the new session, or loses that session to the second invalidation.
  */
+import { AsyncLocalStorage } from "node:async_hooks";
 import { RingcacheError } from "../../base/errors.ts";
 import { described } from "../../config/options.ts";
 import type { Cache } from "../../library/cache.ts";
 import { digestOf } from "../../library/encoding/argument-digest.ts";
+import type { SessionBackend } from "../../library/session-backend.ts";
 import type { SessionData } from "./data.ts";
 
 /** Browsers keep no cookie for longer (RFC 6265bis). */
-const logoutTtl = "400d";
+const logoutTtlMs = 400 * 24 * 3_600_000;
+const logoutOptions = { ttl: `${logoutTtlMs}ms` } as const;
+/** Allows for a step of a clock when the time of a logout is derived from its record's expiry. */
+const clockErrorMsMax = 60_000;
+
+/** The logged-in session with which a request began. */
+export interface Login {
+  readonly id: string;
+  /** The user's tag. */
+  readonly tag: string;
+  /** When the request began to load the session, in Unix milliseconds. */
+  readonly atMs: number;
+  /**
+   * Set once the request leaves that session. Resolves with the version of the user's logout record at that time, with
+   * undefined if there was none, and with false if a logout had already ended the session.
+   */
+  lastLogout?: Promise<string | undefined | false>;
+}
 
 export class SessionUsers {
   readonly #userOf: (session: SessionData) => unknown;
-  readonly #prefix: string;
+  readonly #sessions: SessionBackend;
   /** By tag. */
   readonly logouts: Cache<string>;
+  /** The login of the request whose code is running. A request may outlive its own logout, but no other. */
+  readonly current: AsyncLocalStorage<Login | undefined> = new AsyncLocalStorage();
 
-  /** `prefix` is that of the sessions' keys. Tags are global, so it keeps two stores apart. */
-  constructor(userOf: (session: SessionData) => unknown, prefix: string, logouts: Cache<string>) {
+  constructor(userOf: (session: SessionData) => unknown, sessions: SessionBackend, logouts: Cache<string>) {
     this.#userOf = userOf;
-    this.#prefix = prefix;
+    this.#sessions = sessions;
     this.logouts = logouts;
   }
 
@@ -32,21 +56,70 @@ export class SessionUsers {
     return user === "" ? undefined : this.#tagOfUser(user);
   }
 
-  /** The record comes first, so that a session that gets its tag meanwhile meets one of the two. */
+  /** The login of a session that has been loaded. A request that reloads its session keeps its login. */
+  loginOf(id: string, tag: string, atMs: number): Login {
+    const login = this.current.getStore();
+    return login?.id === id && login.tag === tag && login.lastLogout === undefined
+      ? login
+      : { id, tag, atMs };
+  }
+
+  /** Await it before the request itself ends its session, which afterwards looks like one that a logout has ended. Never rejects. */
+  async leave(login: Login): Promise<void> {
+    login.lastLogout ??= this.#lastLogoutOf(login);
+    await login.lastLogout.catch(() => {});
+  }
+
+  /** Whether the user hasn't been logged out since the request began, other than by the request itself. */
+  async isValid(login: Login): Promise<boolean> {
+    await this.leave(login);
+    return (await login.lastLogout) === (await this.logouts.entry(login.tag))?.version;
+  }
+
   async logOut(user: unknown): Promise<void> {
     const tag = this.#tagOfUser(user);
+    const current = this.current.getStore();
+    const own = current?.tag === tag ? current : undefined;
+    if (own !== undefined) await this.leave(own);
     try {
-      await this.logouts.set(tag, "", { ttl: logoutTtl });
-    } finally {
       await this.logouts.invalidateTag(tag);
+    } finally {
+      // The record protects the sessions of the available partitions even if the others have failed the call.
+      await this.#record(tag, own).finally(() => this.logouts.invalidateTag(tag));
     }
   }
 
-  /** An ID counts as its text, because a session is stored as JSON, and routes give numbers as strings. */
+  /** Writes the record. The caller's `own` login stays valid, unless there has been another logout. */
+  async #record(tag: string, own: Login | undefined): Promise<void> {
+    const version = own !== undefined && (await own.lastLogout!.catch(() => false as const));
+    if (version !== false) {
+      const condition = version === undefined ? "absent" : { version };
+      const written = await this.logouts.set(tag, "", { ...logoutOptions, if: condition });
+      if (written.stored) {
+        own!.lastLogout = Promise.resolve(written.version);
+        return;
+      }
+    }
+    await this.logouts.set(tag, "", logoutOptions);
+  }
+
+  /** Reads the record before the session: if the session is still there, the record is from an earlier logout. */
+  async #lastLogoutOf({ id, tag, atMs }: Login): Promise<string | undefined | false> {
+    const logout = await this.logouts.entry(tag);
+    // An old record doesn't explain a missing session, which a parallel request may have regenerated.
+    if (logout === undefined || logout.expiresAt! - logoutTtlMs < atMs - clockErrorMsMax)
+      return logout?.version;
+    return (await this.#sessions.read(id))?.tags.includes(tag) === true && logout.version;
+  }
+
+  /**
+   * An ID counts as its text, because a session is stored as JSON, and routes give numbers as strings. Tags are global, so
+   * the prefix of the sessions' keys keeps two stores apart.
+   */
   #tagOfUser(user: unknown): string {
     const id: unknown = Object(user).toJSON?.() ?? user;
     if ((typeof id === "string" && id !== "") || Number.isFinite(id) || typeof id === "bigint")
-      return `session-user:${digestOf(`${this.#prefix}\0${id}`)}`;
+      return `session-user:${digestOf(`${this.#sessions.prefix}\0${id}`)}`;
     const given = typeof user === "object" && user !== null ? "an object" : described(user);
     throw new RingcacheError(
       "KEY_INVALID",
