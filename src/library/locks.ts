@@ -5,15 +5,12 @@ import type { RingcacheError } from "../base/errors.ts";
 import { sleep } from "../base/runtime.ts";
 import { type Duration, requireDuration } from "../config/durations.ts";
 import { requireOptions } from "../config/options.ts";
-import { fromNow } from "../engine/keyspace/expiry.ts";
 import type { ResultOf } from "../engine/keyspace/operation.ts";
 import { atomicBatchOf, Code, operation } from "../engine/keyspace/operation.ts";
 import {
   FindFlag,
   foundOf,
-  type Put,
   type PutResult,
-  putOf,
   removalOf,
   storedOf,
   type Version,
@@ -21,10 +18,10 @@ import {
 } from "../engine/operations/types/entries.ts";
 import { waitUntilRemoved } from "../engine/operations/types/loads.ts";
 import { succeeded } from "../engine/results/result.ts";
-import { Flag } from "../storage/extension.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { versionText } from "./encoding/versions.ts";
 import { find } from "./entries.ts";
+import { lockWriteOf } from "./node/lock-write.ts";
 import { type CallOptions, callOptionNames, throwIfAborted } from "./options/calls.ts";
 import { isLock, lockConflict, lockPrefix } from "./requests/reserved-keys.ts";
 import type { Scope } from "./requests/scope.ts";
@@ -59,11 +56,12 @@ const repeatedReleasesMax = 10_000;
 /** An expiry time in 1970, which removes the entry. */
 const longAgo = 1;
 
-/** See `Cache.lock`. */
+/** See `Cache.lock`. `claimed` gets a function that releases the lock even while it is still being acquired. */
 export async function lock(
   scope: Scope<unknown>,
   name: string,
   options: LockOptions,
+  claimed?: (abandon: () => void) => void,
 ): Promise<Lease | undefined> {
   requireOptions(options, lockOptionNames, "lock", '{ ttl: "30s" }');
   const ttlMs = requireDuration(options.ttl, "ttl", { minMs: 1 });
@@ -73,11 +71,13 @@ export async function lock(
   const askedAtMs = runtime.monotonicMs();
   // The holder ID is JSON text, so that it is readable through the other APIs.
   const holder = Buffer.from(`"${runtime.randomBytes(holderBytes).toString("hex")}"`);
+  const claim = { scope, key, holder, ttlMs, askedAtMs };
+  claimed?.(() => void releaseEventually(claim));
   let lease: Lease | undefined;
   try {
     const yieldMs = Math.min(scope.host.locks.pauseMsOf(key.toString()), waitMs);
     if (yieldMs > 0) await sleep(runtime, yieldMs);
-    lease = await acquire({ scope, key, holder, ttlMs, askedAtMs }, askedAtMs + waitMs, options);
+    lease = await acquire(claim, askedAtMs + waitMs, options);
     return lease;
   } finally {
     const { acquiredLocks, missedLocks } = scope.counts;
@@ -92,7 +92,7 @@ async function acquire(claim: Claim, untilMs: number, call: CallOptions): Promis
     throwIfAborted(call.signal);
     const sentAtMs = runtime.monotonicMs();
     const request = atomicBatchOf([
-      putOf(key, claim.holder, lockPutOf(ttlMs, "absent")),
+      lockWriteOf(key, claim.holder, ttlMs),
       operation(Code.find, [key], { flags: FindFlag.withoutValue }),
     ]);
     const taken = await scope.executeUnchecked(request, takenOf, call).catch((error: RingcacheError) => {
@@ -147,11 +147,6 @@ async function waitForRelease(
   }
 }
 
-/** The write options of a lock, which is pinned so that it is never evicted. */
-function lockPutOf(ttlMs: number, condition: Put["if"]): Put {
-  return { expiry: fromNow(ttlMs), flags: Flag.pinned, ...(condition && { if: condition }) };
-}
-
 /** A lock held by this process. */
 export class Lease implements AsyncDisposable {
   /**
@@ -184,15 +179,11 @@ export class Lease implements AsyncDisposable {
     const ttlMs = ttl === undefined ? this.#claim.ttlMs : requireDuration(ttl, "ttl", { minMs: 1 });
     this.#ttlMsMax = Math.max(this.#ttlMsMax, ttlMs);
     return await this.#attemptAsHolder(async () => {
-      const { tokenEpoch, lsn } = this.#version;
       const sentAtMs = scope.host.runtime.monotonicMs();
-      const renewed = await scope.executeUnchecked(
-        putOf(key, holder, lockPutOf(ttlMs, { tokenEpoch, lsn })),
-        storedOf,
-      );
+      const renewed = await scope.executeUnchecked(lockWriteOf(key, holder, ttlMs, this.#version), storedOf);
       if (!renewed.stored) return false;
       this.#version = renewed;
-      this.confirmedAtMs = sentAtMs;
+      this.#confirm(sentAtMs);
       return true;
     });
   }
@@ -205,31 +196,42 @@ export class Lease implements AsyncDisposable {
         scope.executeUnchecked(removalOf(key, this.#version), wasRemoved),
       );
     } catch (error) {
-      this.abandon();
+      void releaseEventually({ ...this.#claim, ttlMs: this.#ttlMsMax });
       throw error;
     } finally {
       scope.host.locks.released(key.toString(), askedAtMs);
     }
   }
 
-  /** @internal Sends a release at once, and repeats it in the background if it fails. */
-  abandon(): void {
-    void releaseEventually({ ...this.#claim, ttlMs: this.#ttlMsMax });
+  /** @internal See `NodeHandle.keepLock`. The node's renewals advance {@link confirmedAtMs}. */
+  keepOnThread(): (() => void) | undefined {
+    const { scope, key, holder, ttlMs } = this.#claim;
+    const { confirmedAtMs } = this;
+    return scope.host.handle.keepLock?.(
+      { key: key.toString("latin1"), holder: holder.toString("latin1"), ttlMs, confirmedAtMs },
+      (atMs) => this.#confirm(atMs),
+    );
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release();
   }
 
+  #confirm(sentAtMs: number): void {
+    this.confirmedAtMs = Math.max(this.confirmedAtMs, sentAtMs);
+  }
+
   /**
-   * Runs `attempt`, and retries it with the current version if this holder still has the lock. The version
-   * differs after a renewal whose response was lost.
+   * Runs `attempt`, and retries it with the current version while this holder still has the lock. The version
+   * differs after a renewal whose response was lost, and after one by the node's thread.
    */
   async #attemptAsHolder(attempt: () => Promise<boolean>): Promise<boolean> {
-    if (await attempt()) return true;
-    const found = await find(this.#claim.scope, this.#claim.key);
-    if (found === undefined || found.isStale || !found.value.equals(this.#claim.holder)) return false;
-    this.#version = found.version;
-    return await attempt();
+    for (let tried = this.#version; !(await attempt()); tried = this.#version) {
+      const found = await find(this.#claim.scope, this.#claim.key);
+      if (found === undefined || found.isStale || !found.value.equals(this.#claim.holder)) return false;
+      if (versionText(found.version) === versionText(tried)) return false;
+      this.#version = found.version;
+    }
+    return true;
   }
 }

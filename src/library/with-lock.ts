@@ -1,11 +1,12 @@
 /** `withLock`: runs work under a lock that is renewed meanwhile. */
 import { AsyncResource } from "node:async_hooks";
 import { RingcacheError } from "../base/errors.ts";
-import type { Runtime, Timer } from "../base/runtime.ts";
+import type { Timer } from "../base/runtime.ts";
 import { type Duration, requireDuration } from "../config/durations.ts";
 import { described, requireFunction, requireOptions } from "../config/options.ts";
-import type { GuardedWork } from "./lifecycle/process-locks.ts";
+import type { LockCall } from "./lifecycle/process-locks.ts";
 import { type Lease, type LockOptions, lock, lockOptionNames } from "./locks.ts";
+import type { NodeHandle } from "./node/node-handle.ts";
 import type { Scope } from "./requests/scope.ts";
 
 export interface WithLockOptions extends Omit<LockOptions, "ttl"> {
@@ -34,18 +35,31 @@ export async function withLock<T>(
 ): Promise<T> {
   requireFunction(work, "work");
   requireOptions(options, lockOptionNames, "withLock", '{ wait: "5s" }');
+  const { host } = scope;
+  // The node may leave before the lock can be released.
+  if (host.isClosing) throw new RingcacheError("CLOSED", "the cache was closed");
   const { ttl = "30s", signal: outer } = options;
-  const lease = await lock(scope, name, { ...options, ttl });
-  if (lease === undefined)
-    throw new RingcacheError("LOCK_HELD", `the lock ${described(name)} is held by another caller`);
-  const renewer = new LockRenewer(lease, name, requireDuration(ttl, "ttl"), scope.host.runtime);
-  const signal = outer === undefined ? renewer.signal : AbortSignal.any([renewer.signal, outer]);
-  const { guarded } = scope.host.locks;
+  const call: LockCall = {};
+  host.locks.calls.add(call);
+  try {
+    const lease = await lock(scope, name, { ...options, ttl }, (abandon) => (call.abandon = abandon));
+    if (lease === undefined)
+      throw new RingcacheError("LOCK_HELD", `the lock ${described(name)} is held by another caller`);
+    const renewer = new LockRenewer(lease, name, requireDuration(ttl, "ttl"), host.handle);
+    call.stop = () => renewer.stop();
+    if (host.isClosing) void renewer.stop();
+    const signal = outer === undefined ? renewer.signal : AbortSignal.any([renewer.signal, outer]);
+    return await runAndRelease(renewer, () => work({ token: lease.token, signal }));
+  } finally {
+    host.locks.calls.delete(call);
+  }
+}
+
+async function runAndRelease<T>(renewer: LockRenewer, work: () => T | PromiseLike<T>): Promise<T> {
   let result: T;
-  guarded.add(renewer);
   try {
     renewer.signal.throwIfAborted();
-    result = await work({ token: lease.token, signal });
+    result = await work();
   } catch (error) {
     // Node's own functions wrap the reason of an abort.
     throw renewer.signal.aborted && Object(error).cause === renewer.signal.reason
@@ -53,31 +67,31 @@ export async function withLock<T>(
       : error;
   } finally {
     await renewer.release();
-    guarded.delete(renewer);
   }
   renewer.signal.throwIfAborted();
   return result;
 }
 
 /** Renews a lock until it is released, and tells when it may have been lost. */
-class LockRenewer implements GuardedWork {
+class LockRenewer {
   readonly #lease: Lease;
   readonly #name: string;
   readonly #ttlMs: number;
-  readonly #runtime: Runtime;
+  readonly #handle: NodeHandle;
   readonly #abort = new AbortController();
   /** The signal's listeners run in the caller's async context, which a timer doesn't have. */
   readonly #context = new AsyncResource("ringcache.withLock");
   readonly #ended = Promise.withResolvers<void>();
   #renewal: Timer | undefined;
   #deadline: Timer | undefined;
+  #stopKeeping: (() => void) | undefined;
   #isReleased = false;
 
-  constructor(lease: Lease, name: string, ttlMs: number, runtime: Runtime) {
+  constructor(lease: Lease, name: string, ttlMs: number, handle: NodeHandle) {
     this.#lease = lease;
     this.#name = name;
     this.#ttlMs = ttlMs;
-    this.#runtime = runtime;
+    this.#handle = handle;
     this.#schedule();
   }
 
@@ -91,7 +105,8 @@ class LockRenewer implements GuardedWork {
     this.#renewal?.cancel();
     this.#deadline?.cancel();
     // Work that blocks the event loop keeps the timers from firing.
-    const wasInTime = this.#msUntil(abortAfterShare) > 0;
+    const wasInTime = this.#msUntilAbort() > 0;
+    this.#stopKeeping?.();
     const wasHeld = await this.#lease.release().catch(() => undefined);
     // A slow release may find the lock expired although the work has ended in time.
     const wasRemoved = wasHeld === false && this.#msUntil(abortAfterShare) > 0;
@@ -104,26 +119,33 @@ class LockRenewer implements GuardedWork {
     return this.#ended.promise;
   }
 
-  abandon(): void {
-    this.#lease.abandon();
+  #msUntil(share: number): number {
+    return this.#lease.confirmedAtMs + share * this.#ttlMs - this.#handle.runtime.monotonicMs();
   }
 
-  #msUntil(share: number): number {
-    return this.#lease.confirmedAtMs + share * this.#ttlMs - this.#runtime.monotonicMs();
+  #msUntilAbort(): number {
+    // After the event loop was blocked, the renewals of the node's thread are still unread.
+    if (this.#msUntil(abortAfterShare) <= 0) this.#handle.poll();
+    return this.#msUntil(abortAfterShare);
   }
 
   #schedule(): void {
-    const late = (): void => this.#lose("could not be renewed in time");
-    const leftMs = this.#msUntil(abortAfterShare);
-    this.#deadline?.cancel();
-    if (leftMs <= 0) late();
-    else this.#deadline = this.#runtime.after(leftMs, late);
+    this.#watchDeadline();
+    this.#stopKeeping?.();
+    this.#stopKeeping = this.#lease.keepOnThread();
     this.#renewIn(this.#msUntil(renewAfterShare));
+  }
+
+  #watchDeadline(): void {
+    const leftMs = this.#msUntilAbort();
+    this.#deadline?.cancel();
+    if (leftMs <= 0) this.#lose("could not be renewed in time");
+    else this.#deadline = this.#handle.runtime.after(leftMs, () => this.#watchDeadline());
   }
 
   /** Renewals continue after the signal has aborted, because the work may take time to stop. */
   #renewIn(delayMs: number): void {
-    this.#renewal = this.#runtime.after(delayMs, async () => {
+    this.#renewal = this.#handle.runtime.after(delayMs, async () => {
       const isHeld = await this.#lease
         .renew()
         .catch((error: RingcacheError) => (error.code === "CLOSED" ? false : undefined));

@@ -19,7 +19,7 @@ async function delayMsOf(progressAt: (nowMs: number) => number | undefined): Pro
   });
   let delayMs = Number.NaN;
   process.removeAllListeners("SIGTERM").once("SIGTERM", () => (delayMs = runtime.monotonicMs() - startMs));
-  new ShutdownSignals({ runtime, handle, drain: never, close: never, closed: Promise.resolve() });
+  new ShutdownSignals({ runtime, handle, drain: never, terminate: never, closed: Promise.resolve() });
   process.emit("SIGTERM", "SIGTERM");
   for (let i = 0; i < 220; i++) await runtime.advance(50);
   return delayMs;

@@ -48,7 +48,8 @@ export interface Stoppable {
   readonly runtime: Runtime;
   /** Hands over the node's partitions but keeps executing operations. */
   drain(): Promise<void>;
-  close(): Promise<void>;
+  /** Called instead of `drain` if the signal will end the process. Closes the node, or leaves that to its exit handler. */
+  terminate(): Promise<void>;
   readonly closed: Promise<void>;
   readonly handle: HandoverProgress;
   /** Unsaved entries are being written to the application's database, which its listeners may close. */
@@ -96,16 +97,18 @@ export class ShutdownSignals {
     const { runtime } = this.#target;
     const hasOwnShutdown = applicationListeners(signal).length > 0;
     const passOn = (): void => {
-      // If the application exits at once, the handover and the wait for other applications keep their remaining time.
-      if (hasOwnShutdown && this.#state !== "released")
-        extendExit(this.#signalledAtMs + delayMsMax - runtime.monotonicMs());
+      // If the process exits at once, the handover and the wait for other applications keep their remaining time.
+      if (this.#state !== "released") extendExit(this.#signalledAtMs + delayMsMax - runtime.monotonicMs());
       // Leave the promise callback first, so that a listener's exception stays an uncaught exception.
       runtime.soon(() => this.#passOn(signal, true));
     };
-    keptAlive(runtime, hasOwnShutdown ? this.#target.drain() : this.#target.close()).then(passOn, (error) => {
-      if (error?.code === "SAVE_FAILED" || error?.code === "HOOK_FAILED") failProcess();
-      passOn();
-    });
+    keptAlive(runtime, hasOwnShutdown ? this.#target.drain() : this.#target.terminate()).then(
+      passOn,
+      (error) => {
+        if (error?.code === "SAVE_FAILED" || error?.code === "HOOK_FAILED") failProcess();
+        passOn();
+      },
+    );
     this.#supervise(hasOwnShutdown, passOn);
   }
 
@@ -126,12 +129,12 @@ export class ShutdownSignals {
     check();
   }
 
-  /** Delivers the signal to the application. With `mayBlock`, raising it again waits for the handover. */
+  /** Delivers the signal to the application. With `mayBlock`, the end of the process waits for the handover. */
   #passOn(signal: Signal, mayBlock: boolean): void {
     if (this.#state === "released") return;
     void this.#target.closed.then(interceptRaisedSignals(mayBlock));
     if (!this.#release() || process.emit(signal, signal)) return;
-    runExitHandlers(false);
+    runExitHandlers(mayBlock);
     if (hasProcessFailed()) process.exit();
     process.kill(process.pid, signal);
     // The first process of a container ignores signals that it has no listener for.

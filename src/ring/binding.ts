@@ -73,7 +73,7 @@ export class ProcessBinding {
     this.#signals = new ShutdownSignals({
       runtime: this.#runtime,
       closed,
-      close: () => ring.close(),
+      terminate: () => ring.close(),
       drain,
       handle: ring,
     });

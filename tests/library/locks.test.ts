@@ -69,6 +69,76 @@ test.each([
   expect(await peer.run(isFree)).toEqual(Array(20).fill(true));
 });
 
+test.each(["SIGTERM", "SIGINT", "SIGHUP"] as const)(
+  "%s without a listener releases the lock of work that ignores its signal, once that work can't run",
+  async (signal) => {
+    const [one, peer] = await twoProcesses();
+    await one.run(`
+      const work = async () => {
+        for (say("working"); ; await new Promise(setImmediate)) {
+          if ((await cache.get("holder").catch(() => {})) === "peer") say("overlap");
+        }
+      };
+      void cache.withLock("job", work, { ttl: "25h" });`);
+    await one.said("working");
+    const next = peer.run(`await cache.withLock("job", () => cache.set("holder", "peer"), { wait: "20s" })`);
+    one.signal(signal);
+    await next;
+    expect([await one.exited, one.stdout.includes("overlap")]).toEqual([{ code: null, signal }, false]);
+  },
+);
+
+test("SIGTERM releases a lock that a waiter of the same process has taken since the signal", async () => {
+  const [one, peer] = await twoProcesses();
+  await one.run(`
+    const { once } = process.getBuiltinModule("node:events");
+    const options = { ttl: "25h", wait: "1m" };
+    await new Promise((started) => {
+      cache.withLock("job", ({ signal }) => (started(), once(signal, "abort")), options).catch(() => {});
+    });
+    cache.withLock("job", () => new Promise(() => {}), options).catch(() => {});`);
+  one.signal("SIGTERM");
+  await one.exited;
+  expect(await peer.run(`return cache.withLock("job", () => "free")`)).toBe("free");
+});
+
+test("process.exit() releases the locks that withLock has only just asked for", async () => {
+  const [one, peer] = await twoProcesses();
+  await one.run(`setTimeout(() => {
+    for (let i = 0; i < 20; i++) void cache.withLock("job " + i, () => {}, { ttl: "25h" });
+    process.exit(0);
+  })`);
+  await one.exited;
+  expect(await peer.run(isFree)).toEqual(Array(20).fill(true));
+});
+
+test("work that blocks the event loop for longer than the ttl keeps its lock", async () => {
+  const [one, peer] = await twoProcesses();
+  const holding = one.run(`
+    return cache.withLock("job", async ({ signal }) => {
+      say("working");
+      process.getBuiltinModule("node:child_process").execFileSync("sleep", ["7"]);
+      await new Promise((resolve) => setTimeout(resolve, 200));
+      await cache.set("job's result", "stored");
+      return signal.aborted;
+    }, { ttl: "4s" });`);
+  await one.said("working");
+  const next = peer.run(`return cache.withLock("job", () => cache.get("job's result"), { wait: "1m" })`);
+  expect(await Promise.all([next, holding])).toEqual(["stored", false]);
+});
+
+test("a process that hangs inside withLock loses the lock", async () => {
+  const [one, peer] = await twoProcesses();
+  await one.run(`
+    const hang = () => { say("working"); block(Infinity); };
+    setTimeout(async () => {
+      for (;;) await cache.withLock("job", hang, { ttl: "500ms", wait: "1m" }).catch(() => {});
+    });`);
+  await one.said("working");
+  expect(await peer.run(`return cache.withLock("job", () => "taken", { wait: "1m" })`)).toBe("taken");
+  await one.kill();
+});
+
 test("a process that takes a lock in a loop lets another process have it", async () => {
   const [one, peer] = await twoProcesses();
   const looping = one.run(`

@@ -2,15 +2,15 @@
 import { RecentMap } from "../../base/recent-map.ts";
 import { type Runtime, settledWithin } from "../../base/runtime.ts";
 
-/** A lock under which `withLock` is running its work. */
-export interface GuardedWork {
-  /** Aborts the work's signal, and resolves when the work has ended and its lock is released. */
-  stop(): Promise<void>;
+/** A running call of `withLock`. */
+export interface LockCall {
+  /** Aborts the work's signal, and resolves when the work has ended and its lock is released. Absent until the lock is held. */
+  stop?: () => Promise<void>;
   /** Sends the release synchronously. Only for an exit, after which the work can't continue. */
-  abandon(): void;
+  abandon?: () => void;
 }
 
-/** How long a closing cache waits for aborted work. The lock of work that ignores its signal ends by its TTL. */
+/** How long a closing cache waits for aborted work. Work that ignores its signal keeps its lock. */
 const stopMsMax = 1_000;
 /** A process that has taken a lock back to back for `runMsMax` pauses for `yieldMs`, in which a woken waiter can take it. */
 const runMsMax = 100;
@@ -18,7 +18,7 @@ const yieldMs = 10;
 const runsKept = 256;
 
 export class ProcessLocks {
-  readonly guarded: Set<GuardedWork> = new Set();
+  readonly calls: Set<LockCall> = new Set();
   /** The locks whose release is being repeated. */
   repeatedReleases = 0;
   readonly #runtime: Runtime;
@@ -50,13 +50,13 @@ export class ProcessLocks {
   stopAll(): Promise<void> {
     return settledWithin(
       this.#runtime,
-      Promise.all(Array.from(this.guarded, (work) => work.stop())),
+      Promise.all(Array.from(this.calls, (call) => call.stop?.())),
       stopMsMax,
     );
   }
 
   abandonAll(): void {
-    for (const work of this.guarded) work.abandon();
-    this.guarded.clear();
+    for (const call of this.calls) call.abandon?.();
+    this.calls.clear();
   }
 }

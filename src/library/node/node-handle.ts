@@ -57,6 +57,15 @@ export interface ProvisionalRole {
   isSettled(): boolean;
 }
 
+/** A lock that this process holds. `key` and `holder` are bytes as Latin-1. */
+export interface HeldLock {
+  readonly key: string;
+  readonly holder: string;
+  readonly ttlMs: number;
+  /** See `Lease.confirmedAtMs`. */
+  readonly confirmedAtMs: number;
+}
+
 export interface NodeHandle extends HandoverProgress {
   readonly runtime: Runtime;
   readonly log: Log;
@@ -84,6 +93,11 @@ export interface NodeHandle extends HandoverProgress {
   drain(): Promise<void>;
   /** Leaves the ring and releases the node's resources. Later calls fail with CLOSED. */
   leave(): Promise<void>;
+  /**
+   * Has the node's thread renew the lock if this thread is blocked, for a limited time or until the returned function is
+   * called. `renewed` gets the time at which each such renewal was sent. Absent if the node has no thread.
+   */
+  keepLock?(lock: HeldLock, renewed: (atMs: number) => void): () => void;
   /** See `Cache.redisUrl`. Absent if the node has no Redis server. */
   readonly redisUrl?: (() => Promise<string>) | undefined;
 

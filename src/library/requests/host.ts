@@ -219,6 +219,16 @@ export class Host {
     return this.#closing ?? this.handle.drain().finally(() => saving);
   }
 
+  /**
+   * See `Stoppable.terminate`. A lock may be released only once its work can't run. A node on its own thread therefore stays
+   * until the exit, which blocks this thread while the node releases the locks and leaves.
+   */
+  async terminate(): Promise<void> {
+    const mustStay = (): boolean => this.locks.calls.size > 0 && this.handle.backgroundProgress !== undefined;
+    if (mustStay()) await keptAlive(this.runtime, this.locks.stopAll());
+    await (mustStay() ? this.drain() : this.close());
+  }
+
   get isSaving(): boolean {
     return this.unsaved.isFlushing;
   }
@@ -236,7 +246,7 @@ export class Host {
     this.handle.near?.lapsedHits.release();
     this.stopDeferring();
     for (const queries of this.queryCaches) void queries.close();
-    if (this.locks.guarded.size > 0) await this.locks.stopAll();
+    if (this.locks.calls.size > 0) await this.locks.stopAll();
     const saving = this.unsaved.stop();
     if (saving !== undefined) await saving;
     // Only the wait for chunks needs a limit: during an outage, each of them takes a whole deadline.

@@ -22,7 +22,7 @@ import { NearAdmission, threadAdmission } from "../../near/near-admission.ts";
 import { NearCache, type NearCacheOptions } from "../../near/near-cache.ts";
 import { CallBudget } from "../../node/call-budget.ts";
 import { Joining, notJoinedError } from "../../node/joining.ts";
-import type { KeyWatcher, NodeFacts, NodeHandle, ProvisionalRole } from "../../node/node-handle.ts";
+import type { HeldLock, KeyWatcher, NodeFacts, NodeHandle, ProvisionalRole } from "../../node/node-handle.ts";
 import { UnconfirmedWrites } from "../../options/unconfirmed-writes.ts";
 import { type RedisAddress, redisUrlOf } from "../shared/redis-address.ts";
 import { errorOf } from "../shared/sent-error.ts";
@@ -94,6 +94,9 @@ export class ThreadNode implements NodeHandle {
   #hasNewUsage = false;
   #isExiting = false;
   #lastWatch = 0;
+  /** The `renewed` callbacks of {@link keepLock}, by ID. */
+  readonly #keptLocks = new Map<number, (atMs: number) => void>();
+  #lastLock = 0;
   readonly #startTimeoutMs: number;
   #firstDeathAtMs: number | undefined;
   readonly #needsMember: ThreadNodeOptions["needsMember"];
@@ -202,6 +205,15 @@ export class ThreadNode implements NodeHandle {
 
   poll(): void {
     this.#link.poll();
+  }
+
+  keepLock(lock: HeldLock, renewed: (atMs: number) => void): () => void {
+    const id = ++this.#lastLock;
+    this.#keptLocks.set(id, renewed);
+    this.#link.post({ type: "keepLock", id, lock, sentAtMs: this.runtime.monotonicMs() });
+    return () => {
+      if (this.#keptLocks.delete(id)) this.#link.post({ type: "dropLock", id });
+    };
   }
 
   watchKeys(filter: Filter): KeyWatcher {
@@ -326,6 +338,9 @@ export class ThreadNode implements NodeHandle {
           .queryCaches()
           .then((statuses) => thread.post({ type: "queryCaches", statuses }))
           .catch(ignored);
+        break;
+      case "lockRenewed":
+        this.#keptLocks.get(event.id)?.(event.atMs);
         break;
       case "lost":
         this.loss = errorOf(event.error);

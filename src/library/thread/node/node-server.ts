@@ -11,6 +11,7 @@ import { Flag, type FromNode, type NodeCalls, type ToNode } from "../shared/mess
 import { adoptNetworkDefaults } from "../shared/network-defaults.ts";
 import { messageBytesMax } from "../shared/outbox.ts";
 import { sentErrorOf } from "../shared/sent-error.ts";
+import { LockRenewals } from "./lock-renewals.ts";
 import type { RedisEndpoint } from "./redis-endpoint.ts";
 import { RequestServer } from "./request-server.ts";
 import type { SpanRecorder } from "./span-recorder.ts";
@@ -37,6 +38,7 @@ export class NodeServer {
   readonly #runtime: Runtime;
   readonly #flags: Int32Array;
   readonly #requests: RequestServer;
+  readonly #locks: LockRenewals;
   readonly #redis: NodeServerOptions["redis"];
   readonly #hasDisk: boolean;
   readonly #watchers = new Map<number, Watcher>();
@@ -59,6 +61,7 @@ export class NodeServer {
     this.#runtime = handle.runtime;
     this.#flags = flags;
     this.#requests = new RequestServer(handle, spans, post);
+    this.#locks = new LockRenewals(handle, post);
     post({ type: "started" });
     handle.namespaces.queryCaches = () => this.#askQueryCaches();
     handle.onJoinChange = () => this.#reportJoin();
@@ -81,6 +84,8 @@ export class NodeServer {
     }
     if (message.type === "usage") this.#requests.record(message);
     else if (message.type === "queryCaches") this.#receiveQueryCaches(message.statuses);
+    else if (message.type === "keepLock") this.#locks.keep(message);
+    else if (message.type === "dropLock") this.#locks.drop(message.id);
     else if (message.type === "read") this.#requests.window.release(message.sizeBytes);
     else if (message.type === "network") adoptNetworkDefaults(message.defaults);
     else if (message.type === "exit") void this.#exit(message.step);

@@ -11,7 +11,7 @@ import type { LogLevel } from "../../../telemetry/log-events.ts";
 import type { LibraryReadings } from "../../../telemetry/metrics/namespaces.ts";
 import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import type { Attributes } from "../../../telemetry/tracing.ts";
-import type { NodeFacts } from "../../node/node-handle.ts";
+import type { HeldLock, NodeFacts } from "../../node/node-handle.ts";
 import type { NetworkDefaults } from "./network-defaults.ts";
 import type { SentError } from "./sent-error.ts";
 
@@ -44,9 +44,19 @@ export interface Usage {
   readonly hashes: readonly number[];
 }
 
+/** See `NodeHandle.keepLock`. Its times, and that of `lockRenewed`, are on the application's monotonic clock. */
+export interface KeepLock {
+  readonly type: "keepLock";
+  readonly id: number;
+  readonly lock: HeldLock;
+  readonly sentAtMs: number;
+}
+
 export type ToNode =
   | ArrayBuffer
   | Usage
+  | KeepLock
+  | { readonly type: "dropLock"; readonly id: number }
   | { readonly type: "queryCaches"; readonly statuses: readonly QueryCacheStatus[] }
   /** The application has read results of this size since its last such message. */
   | { readonly type: "read"; readonly sizeBytes: number }
@@ -104,6 +114,7 @@ export type FromNode =
     }
   | { readonly type: "facts"; readonly facts: NodeFacts; readonly nodeCount: number }
   | { readonly type: "queryCachesWanted" }
+  | { readonly type: "lockRenewed"; readonly id: number; readonly atMs: number }
   /** The node has left with unsaved entries while the process exits. */
   | { readonly type: "lost"; readonly error: SentError }
   | { readonly type: "stalled"; readonly isStalled: boolean }
