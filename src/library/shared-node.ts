@@ -7,6 +7,7 @@ import { RingcacheError } from "../base/errors.ts";
 import { machineName } from "../base/machine.ts";
 import { inNeutralContext } from "../base/neutral-context.ts";
 import { type Runtime, systemRuntime } from "../base/runtime.ts";
+import type { StoreAddress } from "../coordination/address.ts";
 import type { CredentialSource } from "../coordination/postgres/credentials.ts";
 import { unreferencedTcpTransport } from "../peers/tcp.ts";
 import { watchFatalSignals } from "../process/fatal-signals.ts";
@@ -15,6 +16,7 @@ import { Embedded, loggerOf, storeOf } from "../ring/member-options.ts";
 import { findSpans, hasTracer } from "../telemetry/tracing.ts";
 import { Cache } from "./cache.ts";
 import { onFirstServer } from "./lifecycle/first-server.ts";
+import { StartingWorker } from "./lifecycle/starting-workers.ts";
 import { isProcessStateful } from "./lifecycle/stateful-process.ts";
 import { TestFileActivity } from "./lifecycle/test-file-activity.ts";
 import { endWithTestFile, isInTestContext, testDefaults } from "./lifecycle/test-runners.ts";
@@ -53,6 +55,8 @@ export class SharedNode {
   #mainNode: MainThreadNode | undefined;
   /** The member that such a worker runs if the main thread has closed its own, or doesn't start it. */
   #successor: SharedNode | undefined;
+  /** Set in a PM2 or `node:cluster` worker whose node may become a member on its own thread. */
+  #starting: StartingWorker | undefined;
   #caches = 0;
   #awaitsServer = false;
   #hasStarted = false;
@@ -83,6 +87,7 @@ export class SharedNode {
       isDirect ? this.#directNode(runtime) : this.#threadNode(runtime, needsThisThread, mainNode),
       true,
     );
+    void this.closed.then(() => this.#starting?.end());
     mainNode?.opened(() => this.start(), this.closed);
     if (activity !== undefined) this.#followTestFile(activity);
     // Register before the node starts, because even the cache's first call may come from an `exit` listener.
@@ -219,6 +224,10 @@ export class SharedNode {
     const redis = this.#redis;
     const isLogged = this.#options.log !== undefined;
     const { role } = options;
+    // Waiting for a successor would take time from the last `onRelease`.
+    const store = needsThisThread ? undefined : (storeOf(options) as StoreAddress);
+    if (cluster.isWorker && store !== undefined && role !== "client")
+      this.#starting = new StartingWorker(runtime, store, config.platform);
     const trace = (): void => void findSpans(log).then((spans) => (handle.spans ??= spans));
     const takeRole = (): void => {
       mainNode?.started(this.closed);
@@ -242,9 +251,7 @@ export class SharedNode {
           redis,
           isLogged,
           isWorker: !isMainThread,
-          // Waiting would take time from the last `onRelease`.
-          awaitsSuccessor:
-            cluster.isWorker && !needsThisThread && (isProcessStateful() || redis !== undefined),
+          successorName: isProcessStateful() || redis !== undefined ? this.#starting?.name : undefined,
         };
         return startThread(
           { ...setup, isTraced: hasTracer() },
@@ -257,6 +264,7 @@ export class SharedNode {
         // The tracer may have been registered since the cache was created.
         if (handle.spans === undefined) trace();
         this.#followProcess(needsThisThread ? undefined : handle);
+        this.#starting?.follow(handle.joining!);
         if (this.#isProvisional) this.#takeRole = takeRole;
         else takeRole();
       },
@@ -297,6 +305,8 @@ export class SharedNode {
 
   #exit(handle: ThreadNode, step: ExitStep, timeoutMs: number): void {
     const untilMs = systemRuntime.monotonicMs() + timeoutMs;
+    // This thread may not have learnt of the join yet, and its node must not wait for itself.
+    this.#starting?.end();
     this.#host.stopDeferring();
     this.#host.locks.abandonAll();
     // Most of the time is for the handover, which protects acknowledged writes.

@@ -31,8 +31,10 @@ import type { Succession } from "./succession/succession.ts";
 const announceMs = 3_000;
 /** For how long after its signal a node may wait for the other applications. Docker kills a container after 10 s. */
 const standbyMsMax = 8_000;
-/** See `RingOptions.awaitsSuccessor`. PM2 kills a worker after 1.6 s. */
+/** How long the last member waits without a sign of a successor. PM2 kills a worker after 1.6 s. */
 const successorWaitMs = 1_000;
+/** How long it waits for a successor that is starting. */
+const successorWaitMsMax = 30_000;
 
 export interface DepartureOptions extends DepartureOutageOptions {
   readonly log: Log;
@@ -40,7 +42,8 @@ export interface DepartureOptions extends DepartureOutageOptions {
   readonly disk: RingDisk | undefined;
   readonly held: HeldPartitions;
   readonly succession: Succession;
-  readonly awaitsSuccessor: boolean | undefined;
+  /** See `RingOptions`. */
+  readonly isSuccessorStarting: (() => Promise<boolean>) | undefined;
   /** Finishes the calls and runs `onRelease` for the partitions that weren't handed over. Never rejects. */
   release(): Promise<void>;
 }
@@ -147,8 +150,9 @@ export class Departure {
   /** Drains and leaves the ring. Returns false if this node has already left or closed. */
   async leave(): Promise<boolean> {
     await this.drain();
-    if (this.#options.awaitsSuccessor === true && this.#alone?.isConfirmed === true)
-      await this.#waitFor(() => this.hasOthers(), successorWaitMs, "a successor").catch(() => undefined);
+    const { isSuccessorStarting } = this.#options;
+    if (isSuccessorStarting !== undefined && this.#alone?.isConfirmed === true)
+      await this.#awaitSuccessor(isSuccessorStarting);
     // A drain that found no other node has handed nothing over. One may have joined since.
     if (this.state === "leaving" && this.#alone?.isConfirmed === true && this.hasOthers())
       await this.#handOver();
@@ -167,6 +171,14 @@ export class Departure {
       await this.#waitFor(isOver, config.leaseMs, "the partition map").catch(() => undefined);
     }
     return true;
+  }
+
+  async #awaitSuccessor(isStarting: () => Promise<boolean>): Promise<void> {
+    const { config, runtime } = this.#options;
+    const untilMs = runtime.monotonicMs() + Math.min(successorWaitMsMax, config.drainTimeoutMs);
+    const isOver = (): boolean => this.hasOthers() || this.state !== "leaving";
+    do await this.#waitFor(isOver, successorWaitMs, "a successor").catch(() => undefined);
+    while (!isOver() && runtime.monotonicMs() < untilMs && (await isStarting()));
   }
 
   /** See `Ring.withdraw`. */

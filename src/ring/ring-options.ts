@@ -31,10 +31,10 @@ export interface RingOptions<R = never> extends HookSettings<{ readonly ring: R 
   /** Shared by the attempts of a node that retries its start. */
   readonly joinHistory?: JoinHistory | undefined;
   /**
-   * As the last member, the node waits briefly for another before it leaves. A process manager stops the old worker as
-   * soon as the new one listens, which may be before that has joined.
+   * If given, the last member waits for another before it leaves: briefly, and then while this resolves with true. A process
+   * manager stops the old worker as soon as the new one listens, which may be before that has joined. Must not reject.
    */
-  readonly awaitsSuccessor?: boolean | undefined;
+  readonly isSuccessorStarting?: (() => Promise<boolean>) | undefined;
   /** Runs at the very end of `close` and `stop`. */
   readonly closed?: () => Promise<void>;
   /** Overrides the release metadata that this node advertises. For tests of mixed-release clusters. */

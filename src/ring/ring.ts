@@ -204,7 +204,7 @@ export class Ring extends RingEmitter {
       held,
       handBack: new HandBack({ log, mapStore, localData, peers }),
       release: () => this.#lastRelease.run(),
-      awaitsSuccessor: options.awaitsSuccessor,
+      isSuccessorStarting: options.isSuccessorStarting,
     });
     this.#calls = new Calls(this, runtime, log, {
       admission: (partition, ownershipEpoch) => this.#admission(partition, ownershipEpoch),

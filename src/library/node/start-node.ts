@@ -27,7 +27,10 @@ import {
 } from "./node-options.ts";
 
 /** Extra options for a node on its own thread. The near cache and the tracer stay on the application's thread. */
-export type ThreadSetup = Pick<CacheNodeOptions, "near" | "spans" | "budget" | "scripts" | "awaitsSuccessor">;
+export type ThreadSetup = Pick<
+  CacheNodeOptions,
+  "near" | "spans" | "budget" | "scripts" | "isSuccessorStarting"
+>;
 
 export interface StartSetup {
   readonly namespaces?: Namespaces;

@@ -3,6 +3,7 @@
 import { systemRuntime } from "../../../base/runtime.ts";
 import { unreferencedTcpTransport } from "../../../peers/tcp.ts";
 import { Embedded, storeOf } from "../../../ring/member-options.ts";
+import { isWorkerStarting } from "../../lifecycle/starting-workers.ts";
 import { DirectNode } from "../../node/direct-node.ts";
 import type { NodeOptions } from "../../node/node-options.ts";
 import { type StartSetup, startNode, unstartedNode } from "../../node/start-node.ts";
@@ -17,7 +18,7 @@ import type { RedisEndpoint } from "./redis-endpoint.ts";
 import { SpanRecorder } from "./span-recorder.ts";
 
 export async function servePort(setup: PortSetup): Promise<void> {
-  const { port, credentialPort, flags, near, isLogged, isTraced, isWorker, awaitsSuccessor } = setup;
+  const { port, credentialPort, flags, near, isLogged, isTraced, isWorker, successorName } = setup;
   const post = (message: FromNode): void => postTo(port, message);
   const notices = new NoticeSender(flags, post);
   const spans = isTraced
@@ -28,7 +29,8 @@ export async function servePort(setup: PortSetup): Promise<void> {
     : undefined;
   const options = { ...setup.options, ...(isLogged && { log: notices.log }) };
   const redis = setup.redis && (await redisEndpointOf(setup.redis, options));
-  const thread = { near, spans, awaitsSuccessor, ...redis?.slot.nodeOptions };
+  const isSuccessorStarting = successorName === undefined ? undefined : () => isWorkerStarting(successorName);
+  const thread = { near, spans, isSuccessorStarting, ...redis?.slot.nodeOptions };
   const handle = nodeOf(
     options,
     { thread, isWorker, credentials: credentialPort && new RemoteCredentials(credentialPort) },

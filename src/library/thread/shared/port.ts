@@ -18,8 +18,8 @@ export interface NodeSetup {
   readonly isTraced: boolean;
   /** Whether the application's thread is a worker thread. */
   readonly isWorker: boolean;
-  /** See `RingOptions`. */
-  readonly awaitsSuccessor?: boolean;
+  /** The name of the `StartingWorker` for which the node waits as the last member. Absent if it doesn't wait. */
+  readonly successorName?: string | undefined;
 }
 
 export interface PortSetup extends NodeSetup {
