@@ -9,7 +9,7 @@ import { RecentMap } from "../base/recent-map.ts";
 import type { Duration } from "../config/durations.ts";
 import { described, requireBoolean, requireFunction, requireOptions } from "../config/options.ts";
 import { ArgumentCopy } from "./encoding/argument-copy.ts";
-import { digestOf, textOf } from "./encoding/argument-digest.ts";
+import { digestOf, hashOf, textOf } from "./encoding/argument-digest.ts";
 import { ArgumentForms, HiddenState } from "./encoding/argument-form.ts";
 import { sourceOf } from "./encoding/built-ins.ts";
 import { ExactCodec } from "./encoding/exact-codec.ts";
@@ -146,7 +146,7 @@ class MemoizedCalls<Args extends unknown[], T> {
 
   /** Throws KEY_MISSING and KEY_INVALID. */
   keyOf(args: Args): string {
-    return digestOf(textOf(this.#select(args)));
+    return digestOf(this.#select(args));
   }
 
   /** Not `async`, which would add promises to every hit. */
@@ -161,7 +161,7 @@ class MemoizedCalls<Args extends unknown[], T> {
       let copy: ArgumentCopy<Args>;
       const factory = (context: FactoryContext<unknown>): Promise<unknown> =>
         this.#load(this.#isUnchanged(args, text, form) ? args : this.#restored(copy, text), text, context);
-      return getOrSet(this.#scopeOf(form), digestOf(text), factory, own, () => {
+      return getOrSet(this.#scopeOf(form), hashOf(text), factory, own, () => {
         copy = new ArgumentCopy(args);
       }) as Promise<T>;
     } catch (error) {
@@ -213,13 +213,13 @@ class MemoizedCalls<Args extends unknown[], T> {
   }
 
   #scopeOf(exact: string): Scope<unknown> {
-    const form = exact.length > formLengthMax ? digestOf(exact) : exact;
+    const form = exact.length > formLengthMax ? hashOf(exact) : exact;
     const known = this.#scopesByForm.get(form);
     if (known !== undefined) return known;
     const { options, version } = this.#scope.codec;
     const codec = new ExactCodec({
       ...options,
-      version: digestOf(JSON.stringify([version.text, form])).slice(0, 22),
+      version: digestOf([version.text, form]).slice(0, 22),
     });
     return this.#scopesByForm.set(ownString(form), new Scope(this.#host, { ...this.#scope, codec }));
   }

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
-import { digestOf, textOf } from "../../src/library/encoding/argument-digest.ts";
+import { digestOf } from "../../src/library/encoding/argument-digest.ts";
 import { SharedProcess } from "../support/shared-process.ts";
 import { temporaryFolder } from "./compatibility/stored-cluster.ts";
 import { folderOf, lastRelease, prebuild } from "./releases.ts";
@@ -72,7 +72,7 @@ test("both releases derive the same keys", async () => {
   const source = join(folderOf(lastRelease.commit), "src/library/encoding/argument-digest.ts");
   const old = await import(source);
   await fc.assert(
-    fc.property(tree, (value) => digestOf(textOf(value)) === old.digestOf(value)),
+    fc.property(tree, (value) => digestOf(value) === old.digestOf(value)),
     { numRuns: 3_000 },
   );
 });

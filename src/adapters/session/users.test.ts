@@ -40,6 +40,14 @@ async function usersOf(store: RingcacheSessionStore): Promise<unknown[]> {
   return Object.values(sessions).flatMap(({ user }) => user ?? []);
 }
 
+test("a user's tag stays the same between releases, or a logout would miss the stored sessions", async () => {
+  const { cache } = await cacheWithClock();
+  await new RingcacheSessionStore(cache, options).destroyUser(7);
+  expect(await Array.fromAsync(cache.keys())).toEqual([
+    "session-logouts:session-user:tcG-9VzLqtlZbeP0C8_tHCtI6eoKQwgfgKpoPrgI2U0",
+  ]);
+});
+
 describe.each(libraries)("with %s", (library) => {
   test("destroyUser ends all sessions of one user, who can then log in again", async () => {
     const { advance, store, one, other } = await twoSites(library);

@@ -7,8 +7,13 @@ import { builtInOf } from "./built-ins.ts";
 /** Bounds the recursion, and so also detects circular references. */
 export const depthMax = 200;
 
+/** Throws KEY_INVALID. */
+export function digestOf(value: unknown): string {
+  return hashOf(textOf(value));
+}
+
 /** A SHA-256 in base64url, which has no braces that would form a hash tag. */
-export function digestOf(text: string): string {
+export function hashOf(text: string): string {
   return hash("sha256", text, "base64url");
 }
 
