@@ -189,7 +189,7 @@ describe("the near cache", () => {
   });
 
   test("shares frozen values if it is configured, and is absent with false", async () => {
-    const [frozen, none] = [{ maxMemory: "1mb" }, false as const].map((option) =>
+    const [frozen, none] = [{ maxMemory: "1mb", frozen: true }, false as const].map((option) =>
       open("near", { role: "client", near: option }),
     );
     await one.set("shared", { a: 1 });

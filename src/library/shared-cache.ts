@@ -27,7 +27,7 @@ export interface SharedCacheOptions<V>
   readonly coordination: string | Embedded | undefined;
   /**
    * The near cache, which answers repeated reads without a message. By default it holds 32 MiB and gives each caller an
-   * object of its own. Resize it with `{ maxMemory: "64mb", frozen: false }`, or disable it with `false`.
+   * object of its own. Resize it with `{ maxMemory: "64mb" }`, or disable it with `false`.
    */
   readonly near?: false | NearOptions;
   /** Hooks need `createCache`, because the node of `sharedCache` runs on another thread. */

@@ -22,15 +22,15 @@ async function fill(cache: Cache): Promise<void> {
 }
 
 describe.each(Object.entries(openers))("the near cache of %s", (_, open) => {
-  test("gives each caller its own object with frozen: false", async () => {
-    const cache = await open({ maxMemory: "2mb", frozen: false });
+  test.each([{ frozen: false }, {}])("gives each caller its own object with %j", async (options) => {
+    const cache = await open({ maxMemory: "2mb", ...options });
     await fill(cache);
     (await cache.get<{ roles: string[] }>("user"))!.roles.push("changed");
     expect(await cache.get("user")).toEqual({ roles: ["admin"] });
   });
 
-  test.each([{ frozen: true }, {}])("shares a deeply frozen object with %j", async (options) => {
-    const cache = await open({ maxMemory: "2mb", ...options });
+  test("shares a deeply frozen object with frozen: true", async () => {
+    const cache = await open({ maxMemory: "2mb", frozen: true });
     await fill(cache);
     await until(async () => (await cache.get("user")) === cache.peek("user"), "two reads share an object");
     await expect

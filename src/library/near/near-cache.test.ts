@@ -62,7 +62,7 @@ test("a client node also has a near cache, which follows the members' writes", a
 });
 
 test("near-cache values are frozen and shared, or decoded for each read if they can't be frozen", async () => {
-  const [, two] = await cluster(2, { serializer: "structured" });
+  const [, two] = await cluster(2, { serializer: "structured", near: { maxMemory: "1mb", frozen: true } });
   const list = { tags: ["a", { deep: true }] };
   await two!.set("list", list);
   const shared = (await near(two!, "list")) as typeof list;

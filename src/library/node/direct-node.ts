@@ -43,7 +43,7 @@ export interface StartedNode {
   readonly nearBytesMax?: number | undefined;
   /** Whether the near cache has `consistency: "eventual"`. */
   readonly isNearEventual?: boolean;
-  /** The option `near.frozen`. Default: true. */
+  /** The option `near.frozen`. Default: false. */
   readonly isNearFrozen?: boolean | undefined;
   /** Replaces `CacheNode.standBy`. */
   standBy?(): Promise<void>;
@@ -272,7 +272,7 @@ export class DirectNode implements NodeHandle {
         admission: new NearAdmission(directAdmission, reuseCountsOf(node.near), runtime),
         runtime,
         sizeBytesMax: nearBytesMax,
-        sharesValues: started.isNearFrozen ?? true,
+        sharesValues: started.isNearFrozen ?? false,
         isEventual: started.isNearEventual === true,
       });
     }

@@ -57,7 +57,7 @@ export interface NearOptions {
   readonly maxMemory: number | string;
   /**
    * With false, each caller gets its own object. With true, callers share one deeply frozen object, which saves
-   * decoding. Always set it: for compatibility, omitting it means true.
+   * decoding. Default: false.
    */
   readonly frozen?: boolean;
   /**
@@ -211,13 +211,8 @@ export function nearConfigOf(
   near: false | NearOptions = false,
 ): { sizeBytesMax: number; frozen: boolean; consistency: NearConsistency } | undefined {
   if (near === false) return undefined;
-  requireOptions(
-    near,
-    ["maxMemory", "frozen", "consistency"],
-    "near",
-    '{ maxMemory: "64mb", frozen: false }',
-  );
-  const { maxMemory, frozen = true, consistency = "linearizable" } = near;
+  requireOptions(near, ["maxMemory", "frozen", "consistency"], "near", '{ maxMemory: "64mb" }');
+  const { maxMemory, frozen = false, consistency = "linearizable" } = near;
   requireBoolean(frozen, "near.frozen");
   return {
     frozen,
