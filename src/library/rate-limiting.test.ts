@@ -104,3 +104,29 @@ test("an unlimited plan allows every call, and counts them for a later limit", a
   });
   expect(await cache.peekRateLimit("a", { ...plan, limit: 100 })).toMatchObject({ remaining: 60 });
 });
+
+test.each([0, 0.1])(
+  "a named limit whose window is the time until midnight is refused, with a tolerance of %d",
+  async (tolerance) => {
+    const cache = await createTestCache();
+    const outcomes: unknown[] = [];
+    for (let i = 0; i < 20; i++) {
+      const call = cache.rateLimit("alice", { name: "daily", limit: 2, window: 40_000 - i, tolerance });
+      outcomes.push(await call.then(({ allowed }) => allowed).catch(({ code }) => code));
+      cache.advance(1);
+    }
+    expect(outcomes).toEqual([true, ...Array(19).fill("OPTION_INVALID")]);
+  },
+);
+
+test("a name gets another window only in another namespace, or once its windows have ended", async () => {
+  const cache = await createTestCache();
+  const [second, day] = ["1s", "1d"].map((window) => ({ name: "api", limit: 2, window: window as "1s" }));
+  await cache.rateLimit("alice", second!);
+  for (const method of ["rateLimit", "peekRateLimit", "resetRateLimit"] as const)
+    await expect(cache[method]("bob", day!)).rejects.toThrow("give each window its own name");
+  expect((await cache.rateLimit("alice", { ...second!, window: 1 })).remaining).toBe(0);
+  expect((await cache.namespace("tenant").rateLimit("alice", day!)).remaining).toBe(1);
+  cache.advance("1s");
+  expect((await cache.rateLimit("alice", day!)).remaining).toBe(1);
+});

@@ -13,10 +13,14 @@ import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "
 import { putFrom } from "./options/entry-options.ts";
 import { type CountedCall, countedCallOf, type LocalCounter } from "./rate-limits/local-counter.ts";
 import type { Rule } from "./rate-limits/local-window.ts";
+import { requireFixedWindow } from "./rate-limits/named-windows.ts";
 import type { Scope } from "./requests/scope.ts";
 
 export interface RateLimitOptions extends CallOptions {
-  /** Identifies the limit, such as `"login"`. Without it, calls share a counter if their `limit` and `window` are equal. */
+  /**
+   * Identifies the limit, such as `"login"`. All calls with one name must have the same `window`. Without a name, calls
+   * share a counter if their `limit` and `window` are equal.
+   */
   readonly name?: string | undefined;
   /** The number of calls allowed per window. With `Infinity`, calls are only counted. */
   readonly limit: number;
@@ -65,7 +69,7 @@ export async function rateLimit(
   subject: string,
   options: RateLimitOptions,
 ): Promise<RateLimit> {
-  const { key, windowMs, limit, cost, tolerance } = limitOf(subject, options, "rateLimit");
+  const { key, windowMs, limit, cost, tolerance } = limitOf(scope, subject, options, "rateLimit");
   const counting = countCall(scope, key, windowMs, { limit, tolerance, cost }, options);
   const { sum, isDenied, resetAt } = "sum" in counting ? counting : await counting;
   const count = sumOf(subject, sum);
@@ -80,7 +84,7 @@ export async function peekRateLimit(
   subject: string,
   options: RateLimitOptions,
 ): Promise<RateLimit> {
-  const { key, windowMs, limit, cost } = limitOf(subject, options, "peekRateLimit");
+  const { key, windowMs, limit, cost } = limitOf(scope, subject, options, "peekRateLimit");
   const { counters, runtime } = scope.host;
   const unsent = counters.find(scope.prefix + key)?.unsentAt(runtime) ?? 0;
   const { calls = 0, ttlMs = windowMs } = (await readCount(scope, key, options)) ?? {};
@@ -98,12 +102,12 @@ export async function resetRateLimit(
   subject: string,
   options: RateLimitOptions,
 ): Promise<void> {
-  const { key } = limitOf(subject, options, "resetRateLimit");
+  const { key } = limitOf(scope, subject, options, "resetRateLimit");
   await scope.execute(scope.deletion(key), () => {}, options);
 }
 
 /** Throws OPTION_INVALID. */
-function limitOf(subject: string, options: RateLimitOptions, method: string): Limit {
+function limitOf(scope: Scope<unknown>, subject: string, options: RateLimitOptions, method: string): Limit {
   requireOptions(options, rateLimitNames, method, '{ limit: 100, window: "1m" }');
   const { name, limit, window, cost = 1, tolerance = 0 } = options;
   if (limit !== Infinity) requireCount(limit, "limit");
@@ -112,6 +116,7 @@ function limitOf(subject: string, options: RateLimitOptions, method: string): Li
   requireTolerance(tolerance);
   requireKey(subject);
   const namespace = counterNamespaceOf(windowMs, name);
+  if (name !== undefined) requireFixedWindow(scope, name, windowMs, method === "rateLimit");
   const key = name === undefined ? `${namespace};${limit}:${subject}` : `${namespace}:${subject}`;
   return { key, windowMs, limit, cost, tolerance };
 }
@@ -185,8 +190,8 @@ function localCounterOf(
 }
 
 /**
- * The key prefix of a limit's counters. Includes the window, because a burst limit and a sustained limit often have the
- * same subject. URL-encoding the name removes hash tags, and colons that would let keys collide.
+ * The key prefix of a limit's counters. Includes the window, so that a release that changes it starts new counters.
+ * URL-encoding the name removes hash tags, and colons that would let keys collide.
  */
 export function counterNamespaceOf(windowMs: number, name: string | undefined): string {
   return `rate-limit:${windowMs}${name === undefined ? "" : `/${encodeURIComponent(requireName(name))}`}`;
