@@ -13,6 +13,12 @@ export const ClearRule = {
   libraryOnly: 1,
   /** Also removes exempt entries. */
   withExempt: 2,
+  /** Both of the above. This and the next two need feature level 11, because 0.10.0 ignores an unknown rule. */
+  libraryWithExempt: 3,
+  /** Removes only the keys of Redis and HTTP clients, even if they match a pattern. */
+  clientsOnly: 4,
+  /** Like `clientsOnly`, in all databases. */
+  clientsOfAllDatabases: 5,
 } as const;
 
 export function cachedClearName(prefix: Buffer, patterns: readonly string[], rule?: number): Buffer {
@@ -37,7 +43,7 @@ export class CachedValues {
 
   /** Whether the invalidation with this name covers the entry. Fragments are removed with their head. */
   covers(name: string, key: Buffer, flags: number): boolean {
-    if (isKept(flags) || clearingDatabaseOf(key) !== 0) return false;
+    if (isKept(flags)) return false;
     for (let i = name.charCodeAt(0); i > 0; i--) if (key[i - 1] !== name.charCodeAt(i)) return false;
     const text = sparedPatternsOf(name);
     if (!this.#selectors.has(text)) this.#selectors.set(text, selectorOf(text));
@@ -51,13 +57,26 @@ export class CachedValues {
 
 function selectorOf(text: string): Selector {
   const spared = JSON.parse(Buffer.from(text, "latin1").toString()) as (string | number)[];
+  if (spared.includes(ClearRule.clientsOfAllDatabases))
+    return (key, flags) => clearingDatabaseOf(key) !== 0 || !isLibraryValue(flags);
+  const selects = selectorInFirstDatabase(spared);
+  return (key, flags) => clearingDatabaseOf(key) === 0 && selects(key, flags);
+}
+
+function isLibraryValue(flags: number): boolean {
+  return (flags & Flag.length) !== 0;
+}
+
+function selectorInFirstDatabase(spared: readonly (string | number)[]): Selector {
   if (spared.includes(ClearRule.withExempt)) return () => true;
+  if (spared.includes(ClearRule.libraryWithExempt)) return (_, flags) => isLibraryValue(flags);
+  if (spared.includes(ClearRule.clientsOnly)) return (_, flags) => !isLibraryValue(flags);
   const isLibraryOnly = spared.includes(ClearRule.libraryOnly);
   const globs = spared
     .filter((one) => typeof one === "string")
     .map((pattern) => globOf(Buffer.from(pattern)));
   return (key, flags) => {
-    if ((flags & Flag.exempt) !== 0 || (isLibraryOnly && (flags & Flag.length) === 0)) return false;
+    if ((flags & Flag.exempt) !== 0 || (isLibraryOnly && !isLibraryValue(flags))) return false;
     return !globs.some((matches) => matches(clientKey(key)));
   };
 }

@@ -389,3 +389,55 @@ describe("a script", () => {
     expect(stdout).not.toContain("secret");
   });
 });
+
+test("FLUSHDB and FLUSHALL remove only the keys of Redis clients, also in a transaction or a script", async () => {
+  const store = await newStore();
+  const options = { noEvict: ["sess:*"] };
+  const [child, other] = await Promise.all([spawn(store, options).ready(), spawn(store, options).ready()]);
+  await settled(child, 2);
+  const redis = clientOf(await urlOf(child));
+  const second = clientOf(`${await urlOf(other)}/1`);
+  const limit = '{ limit: 5, window: "1h" }';
+  await other.run(`
+    await cache.set("flag", true);
+    await cache.increment("visits");
+    await cache.getOrSet("page", () => "cached");
+    await cache.namespace("carts", { evict: false }).set("7", 1);
+    await cache.rateLimit("alice", ${limit});
+    await cache.lock("job", { ttl: "1h" });`);
+  const state = `return [
+    (await cache.getMany(["flag", "visits", "page", "carts:7"])).size,
+    (await cache.peekRateLimit("alice", ${limit})).remaining,
+    await cache.lock("job", { ttl: "1h" }) === undefined]`;
+  // A script with this many commands is forwarded to the owner of its key.
+  const longScript = "for i = 1, 500 do redis.call('INCR', KEYS[1]) end return redis.call('FLUSHDB')";
+  const flushes: [() => Promise<unknown>, number][] = [
+    [() => redis.flushdb(), 1],
+    [() => redis.flushall(), 0],
+    [() => redis.multi().set("queued", 1).flushdb("ASYNC").exec(), 1],
+    [() => redis.eval("return redis.call('FLUSHALL')", 0), 0],
+    ...keys
+      .slice(0, 4)
+      .map((key): [() => Promise<unknown>, number] => [() => redis.eval(longScript, 1, key), 1]),
+  ];
+  const members = Array.from({ length: 2_000 }, (_, i) => `${i}`.padEnd(100));
+  for (const [flush, leftInSecond] of flushes) {
+    await redis
+      .pipeline()
+      .set("role", 1)
+      .set("sess:1", 1)
+      .hset("hash", "a", 1)
+      .rpush("list", ...members)
+      .exec();
+    await second.set("role", 1);
+    await flush();
+    expect([await redis.exists("role", "sess:1", "hash", "list", "queued"), await second.dbsize()]).toEqual([
+      0,
+      leftInSecond,
+    ]);
+    expect([await redis.dbsize(), await other.run(state)]).toEqual([6, [4, 4, true]]);
+  }
+  // This flush finds no key of a Redis client.
+  await redis.flushdb();
+  expect(await other.run(state)).toEqual([4, 4, true]);
+});

@@ -15,9 +15,19 @@ export function clearOf(database: number): Operation {
   return operation(Code.invalidate, [], { flags: Invalidation.clearDatabase, name: Buffer.of(database) });
 }
 
+/** `rule` is a `ClearRule`. */
+export function clearByRule(
+  rule: number,
+  name: Buffer = noBytes,
+  flags: Invalidation = Invalidation.clearCached,
+): Operation {
+  return operation(Code.invalidate, [], { flags, name, isReported: noBytes, rule: Buffer.of(rule) });
+}
+
 /** The same clear, which watchers see even if the partition is empty. */
 export function reported({ flags, values }: Operation): Operation {
-  return operation(Code.invalidate, [], { flags, name: values[At.invalidate.name]!, isReported: noBytes });
+  const [name, rule] = [values[At.invalidate.name]!, values[At.invalidate.rule]];
+  return operation(Code.invalidate, [], { flags, name, isReported: noBytes, rule });
 }
 
 export function sizeOf(database: number): OperationOf<"size"> {

@@ -47,6 +47,8 @@ export interface ServerContext {
   readonly counts: CommandCounts;
   /** Present on the library's server, whose replies name options instead of flags. */
   readonly reword?: Reword | undefined;
+  /** Whether FLUSHDB and FLUSHALL keep the library's entries, as on the server of `redisUrl()`. */
+  readonly sparesLibrary?: boolean | undefined;
   /** Enables test-only commands (DEBUG SLEEP). */
   readonly debug: boolean;
 }

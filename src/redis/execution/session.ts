@@ -124,6 +124,8 @@ export abstract class Session {
   isClusterAware: boolean;
   /** Whether the client has sent a command that only cluster clients send, such as CLUSTER SLOTS. */
   hasSentClusterCommand = false;
+  /** That of the server to which the client is connected, also while another node runs the client's script. */
+  sparesLibrary: boolean;
   name = "";
   libraryName = "";
   libraryVersion = "";
@@ -156,6 +158,7 @@ export abstract class Session {
     this.user = initialUser(context);
     this.isOnClusterPort = isOnClusterPort;
     this.isClusterAware = isOnClusterPort;
+    this.sparesLibrary = context.sparesLibrary === true;
   }
 
   get authenticated(): boolean {

@@ -19,13 +19,17 @@ export class ForwardedSession extends Session implements Caller {
   readonly #reply: ReplyBuffer<Handler>;
   #reject = (_thrown: unknown): void => {};
 
-  constructor(environment: Environment, { database, protocol, address, user }: ForwardedClient) {
+  constructor(
+    environment: Environment,
+    { database, protocol, address, user, sparesLibrary }: ForwardedClient,
+  ) {
     super(environment.context, false);
     this.#environment = environment;
     this.#reply = new ReplyBuffer(this.context.buffers, protocol);
     this.socket = { remoteAddress: address, writableLength: 0 };
     this.database = database;
     this.protocol = protocol;
+    this.sparesLibrary = sparesLibrary === true;
     this.user = user === undefined ? everybody : new User(user.name, user.rights, "", async () => false);
   }
 

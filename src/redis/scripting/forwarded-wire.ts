@@ -18,6 +18,8 @@ export interface ForwardedClient {
   readonly address: string | undefined;
   /** Undefined: the client's node has no users. */
   readonly user: Pick<User, "name" | "rights"> | undefined;
+  /** See `Session.sparesLibrary`. Needs feature level 11. */
+  readonly sparesLibrary?: true | undefined;
 }
 
 export interface Forwarded {

@@ -5,7 +5,8 @@
  * its first write. A script that only reads ends there, and runs at the client's node instead if the probe fails.
  */
 import { RingcacheError } from "../../base/errors.ts";
-import { memberOf } from "../../ring/partition-map/partition-map.ts";
+import { hasLevel11 } from "../../config/release.ts";
+import { featureLevelOf, memberOf } from "../../ring/partition-map/partition-map.ts";
 import { everybody } from "../../users/user.ts";
 import type { Call } from "../execution/call.ts";
 import { type Evaluation, writeScriptReply } from "./evaluation.ts";
@@ -22,6 +23,8 @@ export function forwardingTarget(call: Call, { keys, args }: Evaluation): string
   if (call.attempt !== undefined || call.session.tracking !== undefined || call.isClusterAware)
     return undefined;
   if (ring === undefined) return undefined;
+  // An owner of 0.10.0 would let the script's FLUSHDB remove the library's entries.
+  if (call.session.sparesLibrary && !hasLevel11(featureLevelOf(ring.map))) return undefined;
   if ([...keys, ...args].reduce((sum, { length }) => sum + 4 + length, 0) > forwardedBytesMax)
     return undefined;
   const owner = memberOf(ring.map, ring.nodeForPartition(ring.partitionFor(keys[0]!)));
@@ -37,6 +40,7 @@ export async function forward(call: Call, evaluation: Evaluation, owner: string)
     protocol: call.out.protocol,
     address: session.socket.remoteAddress,
     user: session.user === everybody ? undefined : { name, rights },
+    sparesLibrary: session.sparesLibrary || undefined,
   };
   const send = (isProbe: boolean): Promise<Buffer | undefined> =>
     context.ring!.call(owner, forwardMethod, encodeForwarded({ client, evaluation, isProbe }), callTimeoutMs);

@@ -62,6 +62,8 @@ export interface RedisOptions {
   readonly scriptTimeoutMs?: number;
   /** Applied to the replies that name a flag. */
   readonly reword?: Reword;
+  /** Whether FLUSHDB and FLUSHALL keep the library's entries. Default: false. */
+  readonly sparesLibrary?: boolean;
   /** Enables DEBUG SLEEP, for tests. */
   readonly debug?: boolean;
 }
@@ -143,6 +145,7 @@ class ServerContext implements RedisContext {
   readonly host: string;
   readonly debug: boolean;
   readonly reword: Reword | undefined;
+  readonly sparesLibrary: boolean | undefined;
   readonly sessions = new Map<number, RedisConnection>();
   readonly tracked = new TrackedKeys(this);
   readonly statistics: Statistics;
@@ -170,6 +173,7 @@ class ServerContext implements RedisContext {
     this.service = service;
     this.log = log;
     this.reword = options.reword;
+    this.sparesLibrary = options.sparesLibrary;
     this.runtime = runtime;
     this.scheduler = new Scheduler(runtime);
     const sentBytes = (): number => this.statistics.bytesOut;

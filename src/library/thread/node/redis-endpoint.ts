@@ -26,6 +26,7 @@ export class RedisEndpoint {
     this.#server = startRedisEndpoint(this.slot, {
       ...{ host: redisHost, port, runtime, log, requestDeadlineMs },
       reword: rewordFor(),
+      sparesLibrary: true,
       users: new Users([defaultUser(password)], runtime, log),
       // The clients are in this process, so no request is in transit on an idle connection.
       limits: { closeGraceMs: 0 },

@@ -1,10 +1,12 @@
 /** Commands on the whole keyspace. They visit every partition, local or remote. */
 
 import type { RingcacheError } from "../../../base/errors.ts";
+import { hasLevel11 } from "../../../config/release.ts";
 import type { OperationOf, ResultOf } from "../../../engine/keyspace/operation.ts";
 import { atomicBatchOf, type Operation } from "../../../engine/keyspace/operation.ts";
 import {
   clearAll,
+  clearByRule,
   clearOf,
   reported,
   scanOf,
@@ -23,7 +25,9 @@ import {
 import { scanTuple } from "../../../engine/results/tuples.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { clientAddress } from "../../../net/addresses.ts";
+import { featureLevelOf } from "../../../ring/partition-map/partition-map.ts";
 import { slotCount } from "../../../ring/partition-map/slots.ts";
+import { ClearRule } from "../../../storage/cached-clear.ts";
 import { typeNamed } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
@@ -310,6 +314,21 @@ function dbsize(call: Call): void {
   );
 }
 
+const flushTooEarly =
+  "ERR FLUSHDB and FLUSHALL through redisUrl() need feature level 11, because nodes of 0.10.0 would also remove the application's entries: finish the upgrade";
+
+/** Whether a flush covers database 0, and must leave the library's entries in it. */
+function sparesLibrary({ session, spec, database }: Call): boolean {
+  return session.sparesLibrary && (spec!.name === "flushall" || database === 0);
+}
+
+function clearFor(call: Call): Operation {
+  const isAll = call.spec!.name === "flushall";
+  if (sparesLibrary(call))
+    return clearByRule(isAll ? ClearRule.clientsOfAllDatabases : ClearRule.clientsOnly);
+  return isAll ? clearAll : clearOf(call.database);
+}
+
 function flush(call: Call): void {
   const mode = wordOf(call.args[1]);
   if (call.args.length > 2 || (call.args.length === 2 && mode !== "ASYNC" && mode !== "SYNC")) {
@@ -317,7 +336,11 @@ function flush(call: Call): void {
     return;
   }
   const { session, context } = call;
-  const { users, log } = context;
+  const { users, log, ring } = context;
+  if (sparesLibrary(call) && !(ring !== undefined && hasLevel11(featureLevelOf(ring.map)))) {
+    call.error(flushTooEarly);
+    return;
+  }
   const user = users === undefined ? "" : session.user!.name;
   log.info(
     { event: "flush", user, address: clientAddress(session.socket) },
@@ -330,7 +353,7 @@ function flush(call: Call): void {
 }
 
 function flushPartitions(call: Call): void {
-  const clear = call.spec!.name === "flushall" ? clearAll : clearOf(call.database);
+  const clear = clearFor(call);
   const partitions = partitionsOf(call);
   let wasEmpty = true;
   const end = (): void => {
