@@ -35,6 +35,7 @@ import { type NamespaceOptions, namespaceScopeOf } from "./namespaces.ts";
 import { Mark, Weight } from "./node/call-budget.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
+import { isFromMap, refuseExtra, refuseExtraArguments } from "./options/extra-arguments.ts";
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
 import { checkLoad, type LoadOptions } from "./options/load-options.ts";
 import {
@@ -75,6 +76,28 @@ export class Cache<V = unknown> implements AsyncDisposable {
   #updates: Pick<Updates<V>, "update"> | undefined;
 
   static {
+    // `get`, `set` and `getOrSet` check their own arguments, which saves a call on the hot paths.
+    refuseExtraArguments(Cache.prototype, {
+      counts: {
+        ...{ status: 0, metrics: 0, whenJoined: 0, redisUrl: 0, close: 0, bindToProcess: 1, namespace: 2 },
+        ...{
+          peek: 1,
+          has: 2,
+          entry: 2,
+          getMany: 2,
+          getOrSetMany: 3,
+          memoize: 2,
+          keys: 1,
+          entries: 1,
+          watch: 1,
+        },
+        ...{ compareAndSet: 4, update: 3, increment: 3, touch: 3, setMany: 2 },
+        ...{ delete: 2, pull: 2, expire: 2, deleteMany: 2, invalidateTag: 2, clear: 1 },
+        ...{ rateLimit: 2, peekRateLimit: 2, resetRateLimit: 2, lock: 2, withLock: 3 },
+      },
+      synchronous: ["peek", "memoize", "namespace", "keys", "entries", "watch"],
+      mappable: ["peek", "has", "delete"],
+    });
     Object.defineProperty(Cache.prototype, sessionBackendMethod, {
       value(this: Cache): SessionBackend {
         return new SessionBackend(this.#scope);
@@ -201,8 +224,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   get<T extends V = V>(key: string): Promise<T | undefined>;
   get<T extends V = V>(key: string, call?: CallOptions | number): Promise<T | undefined>;
-  get(key: string, call?: CallOptions | number): Promise<V | undefined> {
+  get(key: string, call?: CallOptions | number, ...extra: unknown[]): Promise<V | undefined> {
     try {
+      if (extra.length > 0 && isFromMap(call, extra[0])) return this.get(key);
+      if (extra.length > 0) refuseExtra(extra, "get");
       const { counts, host } = this.#scope;
       const value = read(this.#scope, key, callOptionsOf(call, "get"));
       // Not `async`, which would add promises to every read.
@@ -254,8 +279,14 @@ export class Cache<V = unknown> implements AsyncDisposable {
     factory: Factory<V>,
     options?: LoadOptions,
   ): Promise<V | undefined>;
-  getOrSet(key: string, factory: Factory<V>, options?: LoadOptions): Promise<V | undefined> {
+  getOrSet(
+    key: string,
+    factory: Factory<V>,
+    options?: LoadOptions,
+    ...extra: unknown[]
+  ): Promise<V | undefined> {
     try {
+      if (extra.length > 0) refuseExtra(extra, "getOrSet");
       requireFunction(factory, "factory");
       if (options !== undefined) checkLoad(options, "getOrSet");
       return getOrSet(this.#scope, key, factory, options);
@@ -363,18 +394,19 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   set(key: string, value: V, options: SetOptions & { readonly if: Condition }): Promise<Stored>;
   set(key: string, value: V, options?: SetOptions): Promise<void>;
-  set(key: string, value: V, given?: SetOptions, extra?: unknown): Promise<unknown> {
+  set(key: string, value: V, given?: SetOptions, ...extra: unknown[]): Promise<unknown> {
     const { calls } = this.#scope.host.handle;
     // Not `async`: a suspended call would keep its encoded value, even after the node has stored that.
     try {
-      return calls.isFull() ? calls.refusal() : this.#set(key, value, given, extra);
+      if (extra.length > 0) refuseExtra(extra, "set");
+      return calls.isFull() ? calls.refusal() : this.#set(key, value, given);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  #set(key: string, value: V, given: SetOptions | undefined, extra: unknown): Promise<unknown> {
-    const options = setOptionsOf(given, "set", extra);
+  #set(key: string, value: V, given: SetOptions | undefined): Promise<unknown> {
+    const options = setOptionsOf(given, "set");
     const scope = this.#scope;
     const encoded = scope.codec.encode(value);
     const put = scope.put(options, "set");
@@ -396,7 +428,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.compareAndSet("order", "paid", "sent"); // false
    */
   compareAndSet(key: string, expected: V | undefined, value: V, options?: SetOptions): Promise<boolean> {
-    return this.#admitted(() =>
+    return this.#admitted(async () =>
       compareAndSet(this.#scope, key, expected, value, setOptionsOf(options, "compareAndSet")),
     );
   }
@@ -434,9 +466,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Counts a call against a fixed window, in one round trip. With `tolerance`, most calls need no round trip. A denied
-   * call isn't counted. Calls share a counter if they have the same key, window and `name`, or without a name, the same
-   * key, window and `limit`. Counters have their own share of memory, an eighth of `maxMemory`, within which nothing
-   * evicts them. Throws OPTION_INVALID.
+   * call isn't counted. Calls share a counter if they have the same key and `name`, or without a name, the same key,
+   * window and `limit`. Counters have their own share of memory, an eighth of `maxMemory`, within which nothing evicts
+   * them. Throws OPTION_INVALID, also if the name is in use with another window.
    *
    * @example
    * (await cache.rateLimit("alice", { name: "login", limit: 5, window: "15m" })).remaining; // 4

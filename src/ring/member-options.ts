@@ -24,7 +24,6 @@ import {
   requireChoice,
   requireFunction,
   requireOptions,
-  warnOnce,
 } from "../config/options.ts";
 import { resolveFolder } from "../config/project-path.ts";
 import { nodeVariables, readCoordination } from "../config/variables/node-variables.ts";
@@ -36,7 +35,7 @@ import { parseBoolean, parseChoice } from "../input/choice.ts";
 import { parseDurationMs } from "../input/duration.ts";
 import type { CertificateFiles } from "../net/tls/certificates.ts";
 import { defaultLog } from "../telemetry/default-log.ts";
-import { guarded, type Log, reworded, silentLog } from "../telemetry/log.ts";
+import { guarded, type Log, reworded } from "../telemetry/log.ts";
 import { generateNodeId } from "./node-id.ts";
 import { type HookSettings, hookFailurePolicies } from "./ownership/hook-types.ts";
 
@@ -129,12 +128,10 @@ export function memberOptionsOf<T extends MemberOptions>(
     throw new RingcacheError("OPTION_INVALID", notOptions(given, whose, '{ node: "web-1" }'));
   }
   const options: Record<string, unknown> = { ...pickOptions<object>(given ?? {}, known, whose) };
-  // A null hook causes no warning.
+  // A null hook means no hook.
   for (const hook of ["onOwn", "onRelease"]) options[hook] ??= undefined;
   for (const name of known) {
-    if (options[name] !== null) continue;
-    warnOnce(`${whose}.${name}`, () => `the option ${name} of ${whose} is null; its default is used`);
-    options[name] = undefined;
+    if (options[name] === null) refuse(`the option ${name} of ${whose} is null; omit it to use its default`);
   }
   for (const [name, choices] of Object.entries({
     role: roles,
@@ -236,25 +233,16 @@ function checkLinks({ peerTls = "secret", tlsFiles, secretFile = "" }: MemberOpt
 
 const levels = ["debug", "info", "warn", "error"] as const;
 
-/**
- * The application's logger, or the default one. Levels that it lacks are silent. Throws OPTION_INVALID if it has none.
- */
+/** The application's logger, or the default one. Throws OPTION_INVALID if it lacks a level. */
 export function loggerOf({ log, ...settings }: MemberOptions): Log {
   return log === undefined ? defaultLog : reworded(checkedLog(log), rewordFor(settings));
 }
 
 function checkedLog(log: Log): Log {
-  const present = levels.filter((level) => log[level] !== undefined);
-  for (const level of present) requireFunction(log[level], `log.${level}`);
-  if (present.length === levels.length) return guarded(log);
-  const missing = levels.filter((level) => !present.includes(level)).join(", ");
-  const message = `log must have the methods debug, info, warn and error; it has no ${missing}`;
-  if (present.length === 0) throw new RingcacheError("OPTION_INVALID", message);
-  warnOnce("log", () => message);
-  return guarded({
-    ...silentLog,
-    ...Object.fromEntries(present.map((level) => [level, log[level].bind(log)])),
-  });
+  const missing = levels.filter((level) => log[level] === undefined).join(", ");
+  if (missing !== "") refuse(`log must have the methods debug, info, warn and error; it has no ${missing}`);
+  for (const level of levels) requireFunction(log[level], `log.${level}`);
+  return guarded(log);
 }
 
 const stringOptionNames = configNames.filter((name) => typeof defaultNodeConfig[name] === "string");

@@ -19,6 +19,7 @@ import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { jsonSerializer } from "../encoding/serializers.ts";
 import { type CallOptions, checkCall } from "../options/calls.ts";
+import { refuseExtra, refuseExtraArguments } from "../options/extra-arguments.ts";
 import { BulkCall } from "../requests/bulk-call.ts";
 import { inChunks } from "../requests/chunks.ts";
 import { type Negative, negative, type ReadRules, read } from "../requests/reading.ts";
@@ -58,6 +59,22 @@ export class BackedCache<V = unknown> {
   /** Undefined without `save`. */
   readonly #writer: Writer<V> | undefined;
   readonly #updates: Pick<Updates<V>, "update">;
+
+  static {
+    refuseExtraArguments(BackedCache.prototype, {
+      counts: {
+        get: 2,
+        getMany: 2,
+        set: 3,
+        delete: 2,
+        update: 3,
+        increment: 3,
+        forget: 2,
+        clear: 1,
+        flush: 2,
+      },
+    });
+  }
 
   /** @internal Use `backedCache`. */
   constructor(parent: Scope<V>, name: string, options: BackedCacheOptions<V>) {
@@ -215,6 +232,7 @@ export class BackedCache<V = unknown> {
    */
   async flush(key?: BackedKey | CallOptions, call?: CallOptions): Promise<void> {
     const isAll = typeof key === "object" || (key === undefined && call === undefined);
+    if (isAll) refuseExtra([call], "flush");
     const limit = isAll ? (key as CallOptions | undefined) : call;
     checkCall(limit, "flush");
     const scope = this.#scope;

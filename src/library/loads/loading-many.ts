@@ -115,11 +115,18 @@ function factoryValuesOf<V>(
   asked: ReadonlyMap<string, unknown>,
 ): ReadonlyMap<string, V | undefined> {
   let values: ReadonlyMap<string, V | undefined>;
+  let list: (readonly [string, V | undefined])[];
   try {
-    values = pairs instanceof Map ? pairs : new Map(pairs);
+    list = pairs instanceof Map ? [] : [...(pairs ?? [])];
+    values = pairs instanceof Map ? pairs : new Map(list);
   } catch {
     throw new TypeError(`it must return a Map, or pairs of keys and values, not ${described(pairs)}`);
   }
+  const long = list.find((pair) => Array.isArray(pair) && pair.length > 2);
+  if (long !== undefined)
+    throw new TypeError(
+      `it must return pairs, not ${long.length} elements; set a ttl or tags with context.of(key)`,
+    );
   // Numeric ids, or rows in place of pairs, match no key: every value would count as missing.
   if (values.size > 0 && ![...values.keys()].some((key) => typeof key === "string")) {
     const [key] = values.keys();

@@ -20,6 +20,7 @@ import { Codec, type CodecOptions } from "../encoding/codec.ts";
 import { keyBytes, requireKey } from "../encoding/keys.ts";
 import { Results } from "../encoding/results.ts";
 import { type EntryOptions, putWith } from "../options/entry-options.ts";
+import { pairOf, refuseExtraArguments } from "../options/extra-arguments.ts";
 
 /** The event loop runs after this many entries. */
 const chunkEntries = 256;
@@ -76,6 +77,13 @@ class PartitionEntries<V> implements HookCache<V> {
   readonly #defaults: EntryOptions | undefined;
   readonly #writes = new Set<Promise<unknown>>();
   #skipped: { readonly entries: number; readonly error: unknown } | undefined;
+
+  static {
+    refuseExtraArguments(PartitionEntries.prototype, {
+      counts: { getMany: 1, setMany: 2, entries: 1 },
+      synchronous: ["entries"],
+    });
+  }
 
   constructor(access: HookAccess, codec: Codec<V>, defaults: EntryOptions | undefined) {
     this.#access = access;
@@ -163,14 +171,12 @@ class PartitionEntries<V> implements HookCache<V> {
     entries: Iterable<readonly [string, V]>,
     options: EntryOptions | undefined,
   ): Promise<Results<true>> {
-    const example = '[["user:1", value]]';
-    requireIterable(entries, "setMany", example);
+    requireIterable(entries, "setMany", '[["user:1", value]]');
     this.#access.requireWritable();
     const results = new Results<true>();
     let count = 0;
     for (const entry of entries) {
-      requireIterable(entry, "setMany", example);
-      const [name, value] = entry;
+      const [name, value] = pairOf(entry);
       const { key, partition } = this.#locate(name, results);
       if (partition === undefined) continue;
       const { bytes, flags, plainBytes } = await this.#codec.encodeForStorage(value);

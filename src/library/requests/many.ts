@@ -8,6 +8,7 @@ import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { type CallOptions, checkCall, isOne } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
+import { pairOf } from "../options/extra-arguments.ts";
 import { BulkCall } from "./bulk-call.ts";
 import { inChunks } from "./chunks.ts";
 import { KeyChunk } from "./key-chunk.ts";
@@ -107,8 +108,7 @@ export async function setMany<V>(
 ): Promise<Results<true>> {
   requireIterable(entries, "setMany", '[["user:1", value]]');
   scope.put(options, "setMany");
-  const all = [...entries];
-  for (const entry of all) requireIterable(entry, "setMany", '[["user:1", value]]');
+  const all = Array.from(entries, pairOf);
   const results = new Results<true>();
   // A value is encoded only when its chunk is due, which bounds the bytes in flight.
   const writes = function* (): Generator<Write> {

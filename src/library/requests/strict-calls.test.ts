@@ -73,7 +73,7 @@ describe.each(entryPoints)("$name", ({ cluster }) => {
     [[true], /not true/],
     [[{ ttl: Date.now() + 60_000 }], /timestamp/],
     [[{ ttl: 1e9 }], /timestamp/],
-    [[{ ttl: "1800000000" }], /timestamp/],
+    [[{ ttl: "1800000000" }], /not "1800000000"/],
     [[{ idle: Date.now() }], /timestamp/],
   ])("set refuses the arguments %j", async (rest, message) => {
     await expect(cache.set("refused", 1, ...(rest as []))).rejects.toThrow(message);

@@ -13,7 +13,6 @@ import { joinRing } from "../../../src/ring/index.ts";
 
 const emitWarning = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
 const warnings = (): unknown[] => emitWarning.mock.calls.map(([message]) => message);
-const once = (pattern?: RegExp): unknown[] => (pattern ? [expect.stringMatching(pattern)] : []);
 let cache: Cache<number>;
 
 beforeAll(async () => {
@@ -45,20 +44,28 @@ class OneMinute {
   }
 }
 
-test.each<[string, unknown, number, RegExp?]>([
-  ["a number of seconds", 60, 1, /reads 60 as the ttl/],
-  ["a ttl without a unit", { ttl: "60" }, 1, /"60" has no unit/],
+test.each<[string, unknown, number]>([
   ["a class instance", new OneMinute(), 1],
   ["inherited options", Object.create({ ttl: 60 }), 1],
   ["null", null, 10],
-])("set and compareAndSet accept %s", async (key, options, minutes, warning) => {
+])("set and compareAndSet accept %s", async (key, options, minutes) => {
   await cache.set(key, 0, options as never);
   await cache.set(key, 1, options as never);
   expect(await minutesLeft(key)).toBe(minutes);
-  expect(warnings()).toEqual(once(warning));
+  expect(warnings()).toEqual([]);
   await cache.touch(key, "1h");
   expect(await cache.compareAndSet(key, 1, 2, options as never)).toBe(true);
   expect(await minutesLeft(key)).toBe(minutes);
+});
+
+test.each<[unknown, RegExp]>([
+  [60, /such as { ttl: 60 }, not 60$/],
+  ["10m", /such as { ttl: 60 }, not "10m"$/],
+  [{ ttl: "60" }, /number of seconds .* such as "10m", not "60"$/],
+])("set and compareAndSet refuse the options %j, and name the right form", async (options, message) => {
+  await expect(cache.set("refused", 1, options as never)).rejects.toThrow(message);
+  await expect(cache.compareAndSet("refused", undefined, 1, options as never)).rejects.toThrow(message);
+  expect(await cache.has("refused")).toBe(false);
 });
 
 test("get, has and delete work as callbacks of map", async () => {
@@ -66,21 +73,27 @@ test("get, has and delete work as callbacks of map", async () => {
   await cache.set("b", 2);
   const values: (number | undefined)[] = await Promise.all(keys.map(cache.get, cache));
   expect(values).toEqual([undefined, 2]);
+  expect(keys.map(cache.peek, cache)).toEqual([undefined, undefined]);
   expect(await Promise.all(keys.map(cache.has, cache))).toEqual([false, true]);
   expect(await Promise.all(keys.map(cache.delete, cache))).toEqual([false, true]);
   expect(await cache.get("b", null as never)).toBeUndefined();
   expect(warnings()).toEqual([]);
 });
 
-test.each<[object, RegExp?]>([
-  [{ serializer: null }, /serializer of createCache is null/],
+test.each<[object, RegExp]>([
+  [{ serializer: null }, /serializer of createCache is null; omit it/],
   [{ log: { info() {}, warn() {}, error() {} } }, /it has no debug$/],
-  [{ onOwn: null, onRelease: null }],
-])("createCache accepts %j", async (options, warning) => {
-  const opened = await open(options);
+])("createCache refuses %j", async (options, message) => {
+  await expect(open(options)).rejects.toMatchObject({
+    code: "OPTION_INVALID",
+    message: expect.stringMatching(message),
+  });
+});
+
+test("createCache accepts hooks that are null", async () => {
+  const opened = await open({ onOwn: null, onRelease: null } as never);
   await opened.set("k", [1]);
-  expect(await opened.get("k")).toEqual([1]);
-  expect(warnings()).toEqual(once(warning));
+  expect([await opened.get("k"), warnings()]).toEqual([[1], []]);
 });
 
 test("createCache reads a class instance", async () => {
