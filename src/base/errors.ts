@@ -124,6 +124,11 @@ export const errorTable = {
     status: 409,
     meaning: "`update` ran out of attempts because the entry kept changing concurrently.",
   },
+  VERSION_MISMATCH: {
+    status: 409,
+    meaning:
+      "`update` or `pull` found an entry that was stored with another `version`, and that no factory has loaded. The entry is unchanged. Keep such entries in a namespace whose `version` never changes.",
+  },
   FACTORY_FAILED: {
     status: 500,
     meaning: "The factory or a backed cache's `load` threw an error, which is available as `cause`.",

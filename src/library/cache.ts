@@ -28,7 +28,13 @@ import { type IterationOptions, iterateEntries, iterateKeys } from "./iteration.
 import { LimitCounters, limitCountersMethod } from "./limit-counters.ts";
 import type { Factory, FactoryContext } from "./loads/factory-call.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
-import { getOrSetMany, type ManyContext, type ManyFactory, type Pairs } from "./loads/loading-many.ts";
+import {
+  forcedInOrder,
+  getOrSetMany,
+  type ManyContext,
+  type ManyFactory,
+  type Pairs,
+} from "./loads/loading-many.ts";
 import { type Lease, type LockOptions, lock } from "./locks.ts";
 import { type Memoized, type MemoizeOptions, memoize } from "./memoize.ts";
 import { type NamespaceOptions, namespaceScopeOf } from "./namespaces.ts";
@@ -58,6 +64,7 @@ import type { Host } from "./requests/host.ts";
 import { deleteMany, getMany, setMany } from "./requests/many.ts";
 import { exists, read } from "./requests/reading.ts";
 import { Scope, type ScopeOptions } from "./requests/scope.ts";
+import type { Limits } from "./requests/send.ts";
 import { SessionBackend, sessionBackendMethod } from "./session-backend.ts";
 import { Updates } from "./updates/updates.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
@@ -246,7 +253,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * cache.peek("a") ?? (await cache.get("a")); // 1
    */
   peek(key: string): V | undefined {
-    const value = this.#scope.nearFor(key)?.peek(key);
+    const value = this.#scope.mustWait("read", key) ? undefined : this.#scope.nearFor(key)?.peek(key);
     if (value === undefined) requireKey(key);
     return value;
   }
@@ -289,7 +296,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
       if (extra.length > 0) refuseExtra(extra, "getOrSet");
       requireFunction(factory, "factory");
       if (options !== undefined) checkLoad(options, "getOrSet");
-      return getOrSet(this.#scope, key, factory, options);
+      const scope = this.#scope;
+      if (options?.forceFresh !== true) return getOrSet(scope, key, factory, options);
+      return forcedInOrder(scope, key, options, () => getOrSet(scope, key, factory, options));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -360,8 +369,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Removes the cached values of the cache or namespace, with the same guarantees as `invalidateTag`. It keeps
-   * sessions, locks and rate-limit counters, unless you pass `all`. On the root cache, it also keeps the keys of Redis
-   * clients. On a namespace, it removes the Redis clients' keys that have the namespace's prefix. Throws OPTION_INVALID
+   * sessions, locks, rate-limit counters and the keys of Redis clients, unless you pass `all`. Throws OPTION_INVALID
    * if the namespace's full name exceeds 254 bytes.
    *
    * @example
@@ -412,9 +420,14 @@ export class Cache<V = unknown> implements AsyncDisposable {
     const put = scope.put(options, "set");
     const bytes = scope.key(key);
     const condition = options?.if;
-    if (condition === undefined) return scope.store(bytes, encoded, put, nothing, options);
-    const conditional = { ...put, if: conditionOf(condition) };
-    return scope.store(bytes, encoded, conditional, conditionalResultOf, options);
+    if (condition === undefined && scope.order.isEmpty)
+      return scope.store(bytes, encoded, put, nothing, options);
+    const conditional = condition === undefined ? undefined : { ...put, if: conditionOf(condition) };
+    const store = (rest?: Limits): Promise<unknown> =>
+      conditional === undefined
+        ? scope.store(bytes, encoded, put, nothing, rest)
+        : scope.store(bytes, encoded, conditional, conditionalResultOf, rest);
+    return scope.inOrder("write", key, options, store, encoded.bytes.length);
   }
 
   /**
@@ -428,16 +441,16 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * await cache.compareAndSet("order", "paid", "sent"); // false
    */
   compareAndSet(key: string, expected: V | undefined, value: V, options?: SetOptions): Promise<boolean> {
-    return this.#admitted(async () =>
-      compareAndSet(this.#scope, key, expected, value, setOptionsOf(options, "compareAndSet")),
-    );
+    return this.#admitted(() => compareAndSet(this.#scope, key, expected, value, options));
   }
 
   /**
    * Calls `next` with the current value (undefined on a miss), then stores and returns its result. If `next` returns
    * undefined, nothing is stored, and the call throws FIELD_INVALID if `next` has modified its argument. Expiry and
    * tags are kept unless `options` overrides them. Concurrent updates take turns, and `next` may run more than once.
-   * Throws VERSION_CHANGED after 50 attempts, if `next` takes over 1 s or other writes keep changing the entry.
+   * This process's later writes of the key wait for the update. Throws VERSION_CHANGED after 50 attempts, if `next`
+   * takes over 1 s or other writes keep changing the entry. Throws VERSION_MISMATCH for an entry of another `version`,
+   * unless a factory has loaded it.
    *
    * @example
    * await cache.update("cart", (items = []) => [...items, "book"]); // ["book"]
@@ -454,8 +467,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Adds an integer to a counter and returns the sum. A missing key counts as 0. The `ttl` starts at the first
-   * increment, and the cache's `defaults` don't change it. The counter is evicted like any entry of its namespace, so
-   * use `rateLimit` for limits.
+   * increment, and the cache's `defaults` don't change it. All `version`s share the counter. It is evicted like any
+   * entry of its namespace, so use `rateLimit` for limits.
    *
    * @example
    * await cache.increment("visits", 5, { ttl: "1h" }); // 5
@@ -510,14 +523,16 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   delete(key: string, call?: CallOptions | number): Promise<boolean> {
     return this.#admitted(
-      async () => await this.#scope.execute(this.#scope.deletion(key), isOne, callOptionsOf(call, "delete")),
+      async () =>
+        await this.#scope.write(key, this.#scope.deletion(key), isOne, callOptionsOf(call, "delete")),
       Weight.call,
       Mark.reserve,
     );
   }
 
   /**
-   * Atomically reads and deletes the entry: of concurrent callers, only one gets the value.
+   * Atomically reads and deletes the entry: of concurrent callers, only one gets the value. Throws VERSION_MISMATCH for
+   * an entry of another `version`, unless a factory has loaded it.
    *
    * @example
    * await cache.set("code", 1234);
@@ -551,7 +566,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
     return this.#admitted(
       async () => {
         checkCall(call, "expire");
-        return await this.#scope.execute(ofKey(Code.outdate, this.#scope.key(key)), isOne, call);
+        return await this.#scope.write(key, ofKey(Code.outdate, this.#scope.key(key)), isOne, call);
       },
       Weight.call,
       Mark.reserve,
@@ -574,7 +589,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
       const bytes = this.#scope.key(key);
       const expire = operation(Code.expire, [bytes], { expiry });
       const both = atomicBatchOf([expire, ofKey(Code.exists, bytes)]);
-      return await this.#scope.execute(both, ([, exists]) => exists === 1, call);
+      return await this.#scope.write(key, both, ([, exists]) => exists === 1, call);
     });
   }
 

@@ -128,20 +128,21 @@ describe.each(entryPoints)("$name", ({ cluster }) => {
   });
 });
 
-test("clear keeps the keys of Redis clients, but a namespace's clear frees them unless they are exempt", async () => {
-  const cluster = await MemoryCluster.start({ partitions: 1, noEvict: ["a:queue"] }, 1);
+test("clear of a cache, a namespace or a memoized function keeps the keys of Redis clients", async () => {
+  const cluster = await MemoryCluster.start({ partitions: 2 }, 1);
   onTestFinished(() => cluster.close());
-  const redis = cluster.client();
-  const members = Array.from({ length: 2_000 }, (_, i) => `${i}`.padEnd(100));
-  for (const key of ["a:queue", "a:list"]) await redis.rpush(key, ...members);
-  await redis.pipeline().select(1).set("key", 1).select(0).set("string", 1).exec();
-  const usedBytes = (): number => cluster.nodes[0]!.stats().memory_bytes;
-  const before = usedBytes();
-  await cluster.cache().clear();
-  expect(await redis.exists("a:list", "string")).toBe(2);
-  await cluster.cache().namespace("a").clear();
-  await expect.poll(usedBytes).toBeLessThan(0.8 * before);
-  expect([await redis.exists("a:list"), await redis.lrange("a:queue", 0, -1)]).toEqual([0, members]);
-  await redis.select(1);
-  expect(await redis.get("key")).toBe("1");
+  const [redis, cache] = [cluster.client(), cluster.cache()];
+  await redis.pipeline().hset("user:7:cart", "book", 1).set("user:8", 1).rpush("orders:pending", 1).exec();
+  for (const users of [cache, cache.namespace("user"), cache.namespace("user", { evict: false })]) {
+    await users.set("7", 1);
+    await users.clear();
+    expect([await users.has("7"), await redis.exists("user:7:cart", "user:8")]).toEqual([false, 2]);
+  }
+  let runs = 0;
+  const orders = cache.memoize(() => ++runs, { name: "orders", ttl: "1h" });
+  await orders();
+  await orders.clear();
+  expect([await orders(), await redis.exists("orders:pending")]).toEqual([2, 1]);
+  await cache.namespace("user").clear({ all: true });
+  expect(await redis.exists("user:7:cart", "user:8")).toBe(0);
 });

@@ -1,18 +1,19 @@
 /** `increment`: atomic counters, which are updated on the key's owner. */
 import { RingcacheError } from "../base/errors.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
-import type { OperationOf, ResultOf } from "../engine/keyspace/operation.ts";
-import { atomicBatchOf, Code, type Operation, operation, setOf } from "../engine/keyspace/operation.ts";
-import { hasMetadata, type Put, putOf, storedOf } from "../engine/operations/types/entries.ts";
+import type { AtomicBatch, OperationOf, ResultOf } from "../engine/keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, operation } from "../engine/keyspace/operation.ts";
+import { type Put, putOf, storedOf } from "../engine/operations/types/entries.ts";
 import { ExpireFlag } from "../engine/operations/types/keys.ts";
-import { deltaOf, SetFlag } from "../engine/operations/types/strings.ts";
-import { isFailure, isWrongType, wrongTypeError } from "../engine/results/result.ts";
+import { deltaOf } from "../engine/operations/types/strings.ts";
+import { isFailure, isWrongType, type Result, wrongTypeError } from "../engine/results/result.ts";
 import { opaqueFlags } from "../storage/extension.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
 import { find } from "./entries.ts";
 import type { CallOptions } from "./options/calls.ts";
 import { exactly, preservedOptionsOf, type SetOptions, setOptionNamesOf } from "./options/entry-options.ts";
 import type { Scope } from "./requests/scope.ts";
+import type { Limits } from "./requests/send.ts";
 import { tooManyConflicts, updateAttemptsMax } from "./updates/updates.ts";
 
 const zero = Buffer.from("0");
@@ -32,7 +33,22 @@ export async function increment(
   // Defaults that suit cached values would lengthen or shorten the counter's window.
   const overrides = options?.ttl === undefined ? { jitter: 0 } : exactly(0);
   const put = scope.put(withDefaults<SetOptions>(overrides, options), "increment");
-  const request = atomicBatchOf(incrementOperationsOf(scope.key(key), by, put));
+  const bytes = scope.key(key);
+  // Only a structured number has to be rewritten, which takes further requests.
+  const access = scope.codec.serializer === structuredSerializer ? "increment" : "write";
+  const ordered = { target: scope.prefix + key, limits: options, after: scope.untilJoined(options) };
+  return await scope.order.run({ access, ...ordered }, (rest) => {
+    const request = atomicBatchOf(incrementOperationsOf(bytes, by, put, scope.host.hasLevel11));
+    return sendIncrement(scope, key, request, rest);
+  });
+}
+
+async function sendIncrement(
+  scope: Scope<unknown>,
+  key: string,
+  request: AtomicBatch<readonly [Result, ResultOf<"add">, ...Result[]]>,
+  options: Limits | undefined,
+): Promise<number> {
   for (let round = 1; round <= updateAttemptsMax; round++) {
     try {
       return await scope.execute(request, ([, sum]) => sumOf(key, sum), options);
@@ -49,11 +65,16 @@ function incrementOperationsOf(
   key: Buffer,
   by: number,
   put: Put,
+  sharesCounter: boolean,
 ): readonly [Operation, OperationOf<"add">, ...Operation[]] {
   const { expiry = 0 } = put;
-  const create = hasMetadata(put)
-    ? putOf(key, zero, { ...put, if: "absent", isWithinSchema: true })
-    : setOf(key, zero, expiry, SetFlag.ifAbsent | SetFlag.dated);
+  const create = putOf(key, zero, {
+    ...put,
+    if: "absent",
+    isDated: true,
+    isWithinSchema: true,
+    sharesCounter,
+  });
   const add = operation(Code.add, [key], deltaOf(BigInt(by)));
   return expiry === 0
     ? [create, add]

@@ -19,8 +19,10 @@ import { encodeWithByteLists, jsonSerializer, structuredSerializer } from "./enc
 import { versionOf, versionText } from "./encoding/versions.ts";
 import { type CallOptions, checkCall } from "./options/calls.ts";
 import type { Condition, SetOptions } from "./options/entry-options.ts";
+import { setOptionsOf } from "./options/lenient-options.ts";
 import { readRecord } from "./requests/reading.ts";
 import type { Scope } from "./requests/scope.ts";
+import type { Limits } from "./requests/send.ts";
 
 export interface Entry<V> {
   readonly value: V;
@@ -99,8 +101,9 @@ export async function compareAndSet<V>(
   key: string,
   expected: V | undefined,
   value: V,
-  options: SetOptions | undefined,
+  given: SetOptions | undefined,
 ): Promise<boolean> {
+  const options = setOptionsOf(given, "compareAndSet");
   const before = expected === undefined ? undefined : scope.codec.encode(expected).bytes;
   const encoded = scope.codec.encode(value);
   const sizeBytes = encoded.bytes.length + (before?.length ?? 0);
@@ -115,10 +118,12 @@ export async function compareAndSet<V>(
     if: { value: before },
   };
   const stored = (result: PutTuple): boolean => storedOf(result).stored;
-  if (await scope.store(scope.key(key), encoded, put, stored, options)) return true;
+  const bytes = scope.key(key);
+  const store = (rest?: Limits): Promise<boolean> => scope.store(bytes, encoded, put, stored, rest);
+  if (await scope.inOrder("write", key, options, store, sizeBytes)) return true;
   const other = before && otherFormOf(scope, expected as V, before);
   if (other === undefined || other.equals(before!)) return false;
-  return await scope.store(scope.key(key), encoded, { ...put, if: { value: other } }, stored, options);
+  return await scope.store(bytes, encoded, { ...put, if: { value: other } }, stored, options);
 }
 
 /** Another way in which the value may be stored. */
@@ -135,16 +140,25 @@ function otherFormOf<V>({ codec }: Scope<V>, value: V, usual: Buffer): Buffer | 
 export async function pull<V>(scope: Scope<V>, name: string, call?: CallOptions): Promise<V | undefined> {
   checkCall(call, "pull");
   const key = scope.key(name);
-  // The delete removes a stale value and voids a running load. The guard keeps it from removing a collection.
-  const ifAbsent = operation(Code.guard, [key], { versions: [0] });
+  const ordered = { target: scope.prefix + name, limits: call, after: scope.untilJoined(call) };
+  return await scope.order.run({ access: "write", ...ordered }, (rest) => sendPull(scope, name, key, rest));
+}
+
+function sendPull<V>(scope: Scope<V>, name: string, key: Buffer, call?: Limits): Promise<V | undefined> {
+  const { codec, host } = scope;
   const metadata = operation(Code.find, [key], { flags: FindFlag.withoutValue });
-  const request = atomicBatchOf([metadata, ofKey(Code.getDelete, key), ifAbsent, ofKey(Code.delete, key)]);
-  return await scope.execute(
-    request,
+  const take = operation(Code.getDelete, [key], {
+    schemaTag: host.hasLevel11 ? codec.version.tag : undefined,
+  });
+  // The delete removes a stale value and voids a running load. The guard keeps it from removing what `take` has left.
+  const ifAbsent = operation(Code.guard, [key], { versions: [0] });
+  return scope.execute(
+    atomicBatchOf([metadata, take, ifAbsent, ofKey(Code.delete, key)]),
     ([found, value]) => {
       if (isFailure(value)) throw wrongTypeError();
+      if (value === null) codec.version.refuseOtherState(foundOf(succeeded(found)), "pull", name);
       const isMissing = value === null || scope.foundOf(succeeded(found)) === undefined;
-      return scope.counts.read(isMissing ? undefined : scope.codec.decode(value, name));
+      return scope.counts.read(isMissing ? undefined : codec.decode(value, name));
     },
     call,
   );

@@ -3,10 +3,9 @@
 import { RingcacheError } from "../base/errors.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { described, requireBoolean, requireOptions } from "../config/options.ts";
-import { noBytes } from "../engine/keyspace/limits.ts";
 import { Code, everyPartition, type Operation, operation } from "../engine/keyspace/operation.ts";
-import { selectorOf } from "../engine/keyspace/selectors.ts";
-import { clearOf } from "../engine/operations/databases.ts";
+import { clearByRule, clearOf } from "../engine/operations/databases.ts";
+import { selectorsIn } from "../engine/operations/invalidate.ts";
 import type { Removal } from "../node/routing/removal.ts";
 import { ClearRule } from "../storage/cached-clear.ts";
 import { tagBytesMax } from "../storage/extension.ts";
@@ -54,9 +53,11 @@ export async function invalidateTag(
   const partitionCount =
     handle.joining === undefined ? handle.facts.partitionCount : defaultNodeConfig.partitions;
   const share = Math.max(partitionCount / lookupsPerChunkMax, 1 / tagsPerOperationMax);
-  await scope.host.removing(call, (removal) =>
-    inChunks(names, { shareOf: () => share, unsent }, (tags) =>
-      invalidateAllPartitions(scope, removal, operation(Code.invalidateTags, [], { flags, tags }), call),
+  await scope.order.run({ access: "write", target: { tags: names }, limits: call }, (rest = {}) =>
+    scope.host.removing(call, (removal) =>
+      inChunks(names, { shareOf: () => share, unsent }, (tags) =>
+        invalidateAllPartitions(scope, removal, operation(Code.invalidateTags, [], { flags, tags }), rest),
+      ),
     ),
   );
 }
@@ -80,21 +81,30 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
     throw new RingcacheError("OPTION_INVALID", message);
   }
   if (all) host.counters.clear(prefix);
-  const part = clearOperationOf(scope, name, options);
-  return host.removing(options, (removal) => invalidateAllPartitions(scope, removal, part, options));
+  const hasExempt = scope.policy.evict === false && only === undefined && !all;
+  const ordered = {
+    target: { prefix },
+    limits: options,
+    after: hasExempt ? scope.untilJoined(options) : undefined,
+  };
+  const start = (rest: CallOptions = {}): Promise<void> => {
+    const part = all ? clearAllOf(name) : clearValuesOf(scope, name, hasExempt);
+    return host.removing(options, (removal) => invalidateAllPartitions(scope, removal, part, rest));
+  };
+  return Promise.try(() => scope.order.run({ access: "write", ...ordered }, start));
 }
 
-function clearOperationOf({ policy }: Scope<unknown>, name: Buffer, { all, only }: ClearOptions): Operation {
-  if (all === true)
-    return name.length === 0
-      ? clearOf(0)
-      : operation(Code.invalidate, [], { flags: Invalidation.clear, name });
-  const withRule = (flags: Invalidation, rule: number): Operation =>
-    operation(Code.invalidate, [], { flags, name, isReported: noBytes, rule: Buffer.of(rule) });
-  if (policy.evict === false && only === undefined) return withRule(Invalidation.clear, ClearRule.withExempt);
-  if (name.length === 0) return withRule(Invalidation.clearCached, ClearRule.libraryOnly);
-  // A namespace owns its prefix, whoever has written the keys.
-  return operation(Code.invalidate, [], { flags: Invalidation.clearCached, name });
+function clearAllOf(name: Buffer): Operation {
+  return name.length === 0 ? clearOf(0) : operation(Code.invalidate, [], { flags: Invalidation.clear, name });
+}
+
+function clearValuesOf({ host }: Scope<unknown>, name: Buffer, hasExempt: boolean): Operation {
+  if (!hasExempt) return clearByRule(ClearRule.libraryOnly, name);
+  return clearByRule(
+    host.hasLevel11 ? ClearRule.libraryWithExempt : ClearRule.withExempt,
+    name,
+    Invalidation.clear,
+  );
 }
 
 /** Sends the invalidation even if a circuit is open, so that it reaches the available partitions. */
@@ -104,8 +114,7 @@ async function invalidateAllPartitions(
   part: Operation,
   call: CallOptions,
 ): Promise<void> {
-  if (host.isCompressing)
-    host.unsent.sendBefore(part.values.map(({ buffer }) => selectorOf(part.flags, buffer)));
+  if (host.isCompressing) host.unsent.sendBefore(selectorsIn(part));
   const answer = send(host, removal.requestOf(part), nothing, call);
   await (policy.failFast === true ? host.breaker.guard(everyPartition, answer) : answer);
 }

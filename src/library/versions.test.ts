@@ -1,8 +1,8 @@
 /** Two releases of an application share a cache, with different versions or tags. */
 import { beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { entryPoints } from "../../tests/support/entry-points.ts";
+import { aliasedFolder, entryPoints } from "../../tests/support/entry-points.ts";
 import { backedCache } from "../adapters/store.ts";
-import { type Cache, createCache, Embedded } from "../index.ts";
+import { type Cache, createCache, Embedded, sharedCache } from "../index.ts";
 import { createTestCache } from "../testing.ts";
 
 /** Enough keys that each node is the owner, the replica and neither. */
@@ -92,26 +92,82 @@ describe.each(entryPoints)("$name", (entryPoint) => {
       }
     });
 
-    test("end with any write or removal of the other version", async () => {
+    test("end with an unconditional write or removal of the other version", async () => {
       const { olds, current } = await deploy(5);
-      const results = [
-        await current.set("key 0", 1),
-        (await current.set("key 1", 1, { if: "absent" })).stored,
-        await current.compareAndSet("key 2", undefined, 1),
-        await current.update("key 3", (value) => value ?? 1),
-        await current.increment("key 4"),
-        await current.increment("key 5", 1, { tags: ["counted"] }),
-        await current.pull("key 6"),
-        await current.delete("key 7"),
-        (await current.set("key 8", 1, { if: "present" })).stored,
-        await current.compareAndSet("key 9", 5, 1),
-      ];
-      expect(results).toEqual([undefined, true, true, 1, 1, 1, undefined, true, false, false]);
-      expect([...(await current.getMany(keys))]).toEqual(keys.slice(0, 6).map((key) => [key, 1]));
-      expect(await current.entry("key 3")).not.toHaveProperty("expiresAt");
-      for (const old of olds) expect([...(await old.getMany(keys)).keys()]).toEqual(keys.slice(8));
+      expect([await current.set("key 0", 1), await current.delete("key 1")]).toEqual([undefined, true]);
+      expect([...(await current.getMany(keys))]).toEqual([["key 0", 1]]);
+      for (const old of olds) expect([...(await old.getMany(keys)).keys()]).toEqual(keys.slice(2));
       await current.clear();
       for (const old of olds) expect((await old.getMany(keys)).size).toBe(0);
+    });
+
+    test("are absent for every write if a factory has loaded them", async () => {
+      const { old, olds, current } = await deploy();
+      for (const key of keys) await old.getOrSet(key, () => 5, { ttl: "1h", forceFresh: true });
+      const results = [
+        (await current.set("key 0", 1, { if: "absent" })).stored,
+        await current.compareAndSet("key 1", undefined, 1),
+        await current.update("key 2", (value) => value ?? 1),
+        await current.increment("key 3"),
+        await current.increment("key 4", 1, { tags: ["counted"] }),
+        await current.pull("key 5"),
+        (await current.set("key 6", 1, { if: "present" })).stored,
+        await current.compareAndSet("key 7", 5, 1),
+      ];
+      expect(results).toEqual([true, true, 1, 1, 1, undefined, false, false]);
+      expect([...(await current.getMany(keys))]).toEqual(keys.slice(0, 5).map((key) => [key, 1]));
+      expect(await current.entry("key 2")).not.toHaveProperty("expiresAt");
+      for (const one of olds)
+        expect([...(await one.getMany(keys)).keys()]).toEqual(["key 3", "key 4", ...keys.slice(6)]);
+    });
+
+    test("exist for every condition if no factory has loaded them, so a payment is claimed once", async () => {
+      const { old, current } = await deploy("claimed");
+      const results = [
+        (await current.set("key 0", "again", { if: "absent" })).stored,
+        await current.compareAndSet("key 1", undefined, "again"),
+        await current.compareAndSet("key 2", "other", "paid"),
+        await current.compareAndSet("key 3", "claimed", "paid"),
+        (await current.set("key 4", "paid", { if: "present" })).stored,
+      ];
+      expect(results).toEqual([false, false, false, true, true]);
+      expect([...(await old.getMany(keys.slice(0, 5))).keys()]).toEqual(keys.slice(0, 3));
+      expect([...(await current.getMany(keys)).keys()]).toEqual(["key 3", "key 4"]);
+    });
+
+    test("make update, pull and increment throw, and stay, if no factory has loaded them", async () => {
+      const { old, news } = await deploy();
+      const error = { code: "VERSION_MISMATCH", message: expect.stringContaining("a namespace") };
+      const next = vi.fn(() => "new");
+      for (const [i, key] of keys.entries()) {
+        await expect(news[i % 3]!.update(key, next)).rejects.toMatchObject(error);
+        await expect(news[i % 3]!.pull(key)).rejects.toMatchObject(error);
+        await expect(news[i % 3]!.increment(key)).rejects.toMatchObject({ code: "FIELD_INVALID" });
+      }
+      expect([next.mock.calls, (await old.getMany(keys)).size]).toEqual([[], keys.length]);
+      expect((await news[0]!.getMany(keys)).size).toBe(0);
+      await old.expire("key 0");
+      expect(await news[0]!.update("key 0", (value) => value ?? "new")).toBe("new");
+    });
+
+    test("that are counters continue, and both versions read them", async () => {
+      const { old, current, olds, news } = await deploy(5);
+      await old.deleteMany(keys.slice(6));
+      for (const key of keys.slice(6)) await old.increment(key, 5, { ttl: "1h", tags: ["counted"] });
+      expect(await current.get("key 6")).toBe(5);
+      for (const key of keys)
+        expect([await current.increment(key), await old.increment(key)]).toEqual([6, 7]);
+      for (const cache of [...olds, ...news, ...olds, ...news]) {
+        expect([...(await cache.getMany(keys)).values()]).toEqual(keys.map(() => 7));
+        expect(await Array.fromAsync(cache.entries())).toHaveLength(keys.length);
+        expect([await cache.has("key 0"), await cache.getOrSet("key 6", () => 0)]).toEqual([true, 7]);
+      }
+      expect(await current.entry("key 0")).toMatchObject({ tags: [], expiresAt: expect.any(Number) });
+      expect((await current.entry("key 6"))!.tags).toEqual(["counted"]);
+      await current.update("key 0", (count) => (count as number) * 2);
+      await current.update("key 1", (count) => ({ count }));
+      const reads = [old.get("key 0"), old.get("key 1"), current.get("key 1"), current.pull("key 7")];
+      expect(await Promise.all(reads)).toEqual([14, undefined, { count: 7 }, 7]);
     });
 
     test.each(["old", undefined])(
@@ -249,3 +305,21 @@ test.each([
     }
   },
 );
+
+test("a build's calls before its join keep the other build's state, and their order", async () => {
+  const folder = aliasedFolder();
+  const open = (version: string) => sharedCache({ coordination: folder.next(), partitions: 4, version });
+  const old = open("build 1");
+  await Promise.all([old.set("code", 1234), old.increment("visits", 5)]);
+  const current = open("build 2");
+  onTestFinished(() => Promise.all([old.close(), current.close()]).then(folder.remove));
+  const calls = [
+    current.pull("code").catch(({ code }) => code),
+    current.increment("visits"),
+    current.get("visits"),
+    current.increment("new"),
+    current.delete("new"),
+  ];
+  expect(await Promise.all(calls)).toEqual(["VERSION_MISMATCH", 6, 6, 1, true]);
+  expect([await old.get("code"), await old.get("visits")]).toEqual([1234, 6]);
+});

@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { Redis } from "ioredis";
 import { expect, onTestFinished, test } from "vitest";
 import { ThreadsApp } from "../library/lifecycle/threads-app.ts";
 import { Cluster } from "../support/processes/node-process.ts";
@@ -333,4 +334,37 @@ test("both releases share a named rate limit, and count the cost of a call", asy
   const allowed = [];
   for (const child of all) allowed.push((await child.run<{ allowed: boolean }>(call)).allowed);
   expect(allowed).toEqual([true, true, true, false]);
+});
+
+test("beside the last release, FLUSHDB through redisUrl() is refused, and counters stay readable by both", async () => {
+  const nats = await startNatsServer();
+  const cluster = new Cluster(nats.url, []);
+  onTestFinished(() => cluster.end().then(() => nats.stop()));
+  const options = { coordination: nats.url, partitions: 8, redis: true, version: 2 };
+  const start = (build?: string) => cluster.add(new SharedProcess(options, undefined, build)).ready();
+  const [old, member] = [await start(folderOf(lastRelease.commit)), await start()];
+  const incomplete =
+    "const s = await cache.status(); return s.moving_partitions + s.under_replicated_partitions";
+  await expect.poll(() => member.run(incomplete)).toBe(0);
+  const forAll = (child: SharedProcess, code: string) =>
+    child.run(`return Promise.all(${list}.map(async (key) => ${code}))`);
+  const limit = 'cache.rateLimit(key, { name: "api", limit: 9, window: "1h" })';
+  for (const [i, child] of [member, old, member].entries()) {
+    const results = await forAll(child, `[await cache.increment(key), (await ${limit}).remaining]`);
+    expect(results).toEqual(each([i + 1, 8 - i]));
+  }
+
+  const redis = new Redis(await member.run<string>("return cache.redisUrl()")).on("error", () => {});
+  onTestFinished(() => redis.disconnect());
+  const refusal = "need feature level 11";
+  await expect(redis.flushdb()).rejects.toThrow(refusal);
+  await expect(redis.flushall()).rejects.toThrow(refusal);
+  const longScript = "for i = 1, 500 do redis.call('INCR', KEYS[1]) end return redis.call('FLUSHDB')";
+  for (const key of keys) await expect(redis.eval(longScript, 1, `key:r${key}`)).rejects.toThrow(refusal);
+  expect(await forAll(old, "cache.update(key, (count) => count + 1)")).toEqual(each(4));
+  expect(await forAll(member, "cache.pull(key)")).toEqual(each(4));
+  await forAll(old, "cache.set(key, 1)");
+  await member.run('await cache.namespace("key").clear()');
+  expect(await forAll(old, "cache.has(key)")).toEqual(each(false));
+  expect(await redis.exists(keys.map((key) => `key:r${key}`))).toBe(keys.length);
 });

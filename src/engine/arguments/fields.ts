@@ -52,7 +52,8 @@ const heldLock = { name: "value", options: "value?" } as const;
 export const operationFields = {
   get: { flags: "addedFlags" },
   set: { flags, value: "value", expiry: "number" },
-  getDelete: {},
+  /** `schemaTag` needs feature level 11, and is empty for version 0. */
+  getDelete: { schemaTag: "value?" },
   getExpire: { expiry: "number" },
   append: { value: "value" },
   length: {},

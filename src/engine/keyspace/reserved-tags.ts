@@ -1,6 +1,7 @@
 /** The tags that have a meaning to ringcache itself. */
 import { decodeExtension, Flag, tagCountOffsetOf } from "../../storage/extension.ts";
 import { equalBytes, spanOf } from "../../storage/span.ts";
+import type { Entry } from "./entry.ts";
 
 /**
  * The tag of entries that are valid only if they have seen every invalidation. A backup or a disk may hold an entry without
@@ -26,6 +27,12 @@ export function isUnrestorable(flags: number, stored: Buffer): boolean {
 export const schemaTagPrefix = "ringcache:version:";
 const prefix = spanOf(Buffer.from(schemaTagPrefix));
 
+/**
+ * From feature level 11, the first tag of a counter that `increment` has written. A number has no shape that a release could
+ * change, so the counter exists for every schema version.
+ */
+export const counterTag: Buffer = Buffer.from("ringcache:counter");
+
 /** The part of an entry that decides which callers may use it. */
 export interface Tagged {
   readonly flags: number;
@@ -47,19 +54,34 @@ export function hasSchemaTagAt(bytes: Buffer, at: number): boolean {
   return offset !== 0 && isSchemaTagAt(bytes, at + offset + 2, bytes[at + offset + 1]!);
 }
 
+export function hasCounterTag({ tags }: Pick<Tagged, "tags">): boolean {
+  return tags[0]?.equals(counterTag) === true;
+}
+
+/** Also removes {@link counterTag}, which takes the schema tag's place. */
 export function withoutSchemaTag(tags: readonly Buffer[]): readonly Buffer[] {
-  return schemaTagIn(tags) === undefined ? tags : tags.slice(1);
+  return schemaTagIn(tags) === undefined && !hasCounterTag({ tags }) ? tags : tags.slice(1);
 }
 
 /** Locks, rate-limit counters and collections have no schema version, and no load may replace them. */
-function isValue({ flags }: Tagged): boolean {
+export function isValue({ flags }: Tagged): boolean {
   return (flags & (Flag.pinned | Flag.collection)) === 0;
 }
 
 /** Whether the entry exists for a caller with this schema tag. Undefined stands for version 0. */
 export function hasSchema(entry: Tagged, schemaTag: Buffer | undefined): boolean {
   const own = schemaTagIn(entry.tags);
-  return (own && schemaTag ? own.equals(schemaTag) : own === schemaTag) || !isValue(entry);
+  return (
+    (own && schemaTag ? own.equals(schemaTag) : own === schemaTag) || !isValue(entry) || hasCounterTag(entry)
+  );
+}
+
+/**
+ * Whether a write with this schema tag must treat the entry as existing. Only a loaded value may be lost to another
+ * version, because it can be loaded again.
+ */
+export function existsForWrite(entry: Entry, schemaTag: Buffer | undefined): boolean {
+  return !entry.extension.isLoaded || hasSchema(entry, schemaTag);
 }
 
 /**
@@ -67,6 +89,9 @@ export function hasSchema(entry: Tagged, schemaTag: Buffer | undefined): boolean
  * An entry that lacks one of them may have missed an invalidation.
  */
 export function satisfies(entry: Tagged, required: readonly Buffer[]): boolean {
-  if (!hasSchema(entry, schemaTagIn(required))) return false;
-  return required.every((tag) => entry.tags.some((own) => own.equals(tag))) || !isValue(entry);
+  const schemaTag = schemaTagIn(required);
+  if (!hasSchema(entry, schemaTag)) return false;
+  return (
+    required.every((tag) => tag === schemaTag || entry.tags.some((own) => own.equals(tag))) || !isValue(entry)
+  );
 }

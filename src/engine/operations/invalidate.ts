@@ -158,5 +158,8 @@ function clearCached(keyspace: Keyspace, prefix: Buffer, rule?: number): 1 {
 /** The selectors of a write that has no key. Undefined stands for all entries. */
 export function selectorsIn(request: Request): readonly (number | undefined)[] {
   const operation = invalidationIn(request);
-  return operation?.values.map(({ buffer }) => selectorOf(operation.flags, buffer)) ?? [undefined];
+  if (operation === undefined) return [undefined];
+  const { flags, values } = operation;
+  const names = clearKinds.includes(flags) ? [values[At.invalidate.name]!] : values;
+  return names.map(({ buffer }) => selectorOf(flags, buffer));
 }

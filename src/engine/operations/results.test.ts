@@ -80,9 +80,9 @@ test("the results of writing and reading an entry keep their fields", () => {
     {
       "describe": "[0,4,880,[],"te"]",
       "entry": "["text",890]",
-      "find": "["v",0,70,101,0,787,20,9,["t"],4980,700,600]",
+      "find": "["v",1,70,101,0,787,20,9,["t"],4980,700,600]",
       "inspect": "[1,2,64,0]",
-      "nearFind": "["v",0,70,101,0,787,30,9,["t"],4970,700,600,33]",
+      "nearFind": "["v",1,70,101,0,787,30,9,["t"],4970,700,600,33]",
       "put": "[1,70,101]",
       "refused": "[0,70,101]",
       "scan": "[4294967296,["s"]]",
@@ -146,7 +146,7 @@ test("the results of turns keep their fields", () => {
   }).toMatchInlineSnapshot(`
     {
       "contended": "[1,70,105,1]",
-      "granted": "[1,0,1,["v",0,70,101,0,0,-1,0,[],0,0,0]]",
+      "granted": "[1,0,1,["v",1,70,101,0,0,-1,0,[],0,0,0]]",
       "last": "[1,70,106]",
       "outOfTurn": "[0,0,0,1]",
     }

@@ -10,7 +10,7 @@ const putInTurn =
 const released: readonly (readonly [code: number, name: string, form: string, fields: string])[] = [
   [1, "get", "o", "flags"],
   [2, "set", "fvn", "flags value expiry"],
-  [3, "getDelete", "", ""],
+  [3, "getDelete", "v", "schemaTag?"],
   [4, "getExpire", "n", "expiry"],
   [5, "append", "v", "value"],
   [6, "length", "", ""],

@@ -24,6 +24,7 @@ import { BulkCall } from "../requests/bulk-call.ts";
 import { inChunks } from "../requests/chunks.ts";
 import { type Negative, negative, type ReadRules, read } from "../requests/reading.ts";
 import type { Scope } from "../requests/scope.ts";
+import type { Limits } from "../requests/send.ts";
 import type { Next } from "../updates/update-call.ts";
 import { Updates } from "../updates/updates.ts";
 import { BackedScope } from "./backed-scope.ts";
@@ -141,16 +142,20 @@ export class BackedCache<V = unknown> {
     const { table } = rules;
     await this.#writeBeforeClose(key, call, (name, writer) => {
       const encoded = codec.encode(table === undefined ? value : table.merge(name, value));
-      return table?.hasRows === true
-        ? this.#setRow(name, encoded, writer, call)
-        : writer.replace(name, encoded, call);
+      const store = (rest?: Limits): Promise<void> =>
+        table?.hasRows === true
+          ? this.#setRow(name, encoded, writer, rest)
+          : writer.replace(name, encoded, rest);
+      return this.#scope.inOrder("write", name, call, store, encoded.bytes.length);
     });
   }
 
   /** Deletes the value. `save` gets a change that has no `value`. */
   async delete(key: BackedKey, call?: CallOptions): Promise<void> {
     checkCall(call, "delete");
-    await this.#writeBeforeClose(key, call, (name, writer) => writer.replace(name, absent, call));
+    await this.#writeBeforeClose(key, call, (name, writer) =>
+      this.#scope.inOrder("write", name, call, (rest) => writer.replace(name, absent, rest)),
+    );
   }
 
   /**
@@ -166,10 +171,13 @@ export class BackedCache<V = unknown> {
   ): Promise<V | undefined> {
     checkCall(call, "update");
     requireFunction(next, "the second argument of update");
-    return await this.#write(key, call, (name) => {
-      const update = (): Promise<V | undefined> => this.#update(name, next, call);
-      return this.#earlierSet(name)?.then(update) ?? update();
-    });
+    return await this.#write(key, call, (name) =>
+      this.#scope.inOrder("update", name, call, (rest, onTags) => {
+        onTags?.([]);
+        const update = (): Promise<V | undefined> => this.#update(name, next, rest);
+        return this.#earlierSet(name)?.then(update) ?? update();
+      }),
+    );
   }
 
   /**
@@ -193,10 +201,12 @@ export class BackedCache<V = unknown> {
       const message = `can't add ${by} to ${described(value)}, the value of ${described(String(key))}: both it and the sum must be safe integers`;
       throw new RingcacheError("FIELD_INVALID", message);
     };
-    return await this.#write(key, call, async (name, writer) => {
-      const sum = storesDigits ? await writer.add(name, by, call) : undefined;
-      return sum ?? ((await this.#update(name, add, call)) as number);
-    });
+    return await this.#write(key, call, async (name, writer) =>
+      this.#scope.inOrder("increment", name, call, async (rest) => {
+        const sum = storesDigits ? await writer.add(name, by, rest) : undefined;
+        return sum ?? ((await this.#update(name, add, rest)) as number);
+      }),
+    );
   }
 
   /**
@@ -212,12 +222,18 @@ export class BackedCache<V = unknown> {
     const scope = this.#scope;
     const preparing = this.#prepare("read", options);
     if (preparing !== undefined) await preparing;
-    return await forget(scope, scope.nameOf(key), discards, options);
+    const name = scope.nameOf(key);
+    return await scope.inOrder("write", name, options, (rest) => forget(scope, name, discards, rest));
   }
 
   /** Like `forget`, for all entries of this backed cache. It deletes nothing from the database. */
   async clear(options: ForgetOptions = {}): Promise<void> {
-    await clear(this.#scope, this.#writer?.saver, discardsWith(options, "clear"), options);
+    const discards = discardsWith(options, "clear");
+    const scope = this.#scope;
+    await scope.order.run(
+      { access: "write", target: { prefix: scope.prefix }, limits: options },
+      (rest = {}) => clear(scope, this.#writer?.saver, discards, rest),
+    );
   }
 
   /**
@@ -317,14 +333,16 @@ export class BackedCache<V = unknown> {
    * A cached row with other columns than the table's is forgotten and loaded again. An unsaved row can't be, so the
    * retry takes any columns.
    */
-  #update(name: string, next: Next<V>, call: CallOptions | undefined): Promise<V | undefined> {
+  #update(name: string, next: Next<V>, limits: Limits | undefined): Promise<V | undefined> {
+    const { leftMs, ...call } = limits ?? {};
     const { host, rules } = this.#scope;
     const { table } = rules;
-    if (table?.hasRows !== true) return keptAlive(host.runtime, this.#updates.update(name, next, call));
+    if (table?.hasRows !== true)
+      return keptAlive(host.runtime, this.#updates.update(name, next, call, leftMs));
     const update = (columns: "current" | "any"): Promise<V | undefined> =>
       keptAlive(
         host.runtime,
-        this.#updates.update(name, merging(table, name, next, columns === "current"), call),
+        this.#updates.update(name, merging(table, name, next, columns === "current"), call, leftMs),
       );
     return update("current").catch(async (error) => {
       if (error !== otherColumns) throw error;
@@ -344,6 +362,9 @@ export class BackedCache<V = unknown> {
   /** Undefined for a miss. A saved row that was cached before its table gained or lost a column is dropped. */
   async #read(name: string, call: CallOptions | undefined): Promise<V | Negative | undefined> {
     const scope = this.#scope;
+    // A waiting `set` of a row must have begun before `#earlierSet` can see it.
+    if (scope.rules.table?.hasRows === true && scope.mustWait("read", name))
+      await scope.inOrder("read", name, call, () => {});
     const earlier = this.#earlierSet(name);
     if (earlier !== undefined) await scope.within(earlier, call);
     const cached = await read(scope, name, call, readRules);

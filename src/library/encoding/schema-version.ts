@@ -4,11 +4,12 @@ import { described } from "../../config/options.ts";
 import {
   hasSchema,
   satisfies,
+  schemaTagIn,
   schemaTagPrefix,
   type Tagged,
   withoutSchemaTag,
 } from "../../engine/keyspace/reserved-tags.ts";
-import type { Put } from "../../engine/operations/types/entries.ts";
+import { type Found, isNegative, type Put } from "../../engine/operations/types/entries.ts";
 import { tagsMax } from "../../storage/extension.ts";
 
 const textBytesMax = 200;
@@ -35,6 +36,11 @@ export class SchemaVersion {
     return this.#tag === undefined;
   }
 
+  /** Empty for version 0. */
+  get tag(): Buffer {
+    return this.#tag ?? Buffer.alloc(0);
+  }
+
   /** The number of tags that an entry of this version can have besides its own. */
   get tagsMax(): number {
     return this.isZero ? tagsMax : tagsMax - 1;
@@ -58,6 +64,16 @@ export class SchemaVersion {
   /** Whether the entry has this version and, with `required`, these tags, which come from {@link withTag}. */
   accepts(entry: Tagged, required?: readonly Buffer[]): boolean {
     return required === undefined ? hasSchema(entry, this.#tag) : satisfies(entry, required);
+  }
+
+  /** Throws VERSION_MISMATCH if the entry is another version's, and would be lost if the method took it for missing. */
+  refuseOtherState(found: Found | undefined, method: string, key: string): void {
+    if (found?.isState !== true || found.isStale || isNegative(found) || this.accepts(found)) return;
+    const other = described(schemaTagIn(found.tags)?.toString("utf8", schemaTagPrefix.length) ?? 0);
+    throw new RingcacheError(
+      "VERSION_MISMATCH",
+      `${method} can't use ${described(key)}, which was stored with version ${other}, not ${described(this.text || 0)}: keep such entries in a namespace whose version never changes, as in cache.namespace(name, { version: ${other} }), or delete the entry first`,
+    );
   }
 }
 

@@ -145,6 +145,16 @@ function factoryValuesOf<V>(
   return values;
 }
 
+/** A load with `forceFresh` replaces the entry, so it waits for updates as a write does. */
+export function forcedInOrder<T>(
+  scope: Scope<unknown>,
+  key: string,
+  options: LoadOptions,
+  load: () => Promise<T>,
+): Promise<T> {
+  return scope.mustWait("write", key) ? scope.inOrder("write", key, options, load) : load();
+}
+
 /** See `Cache.getOrSetMany`. */
 export function getOrSetMany<V>(
   scope: Scope<V>,
@@ -195,7 +205,9 @@ async function loadMany<V>(
         const onWait = (): void => batcher.markDecided(key);
         const onTakeover = (): void => batcher.markUndecided(key);
         const start = { askedAtMs, first: reads.get(key), signal: options.signal, onWait, onTakeover };
-        return await new KeyLoad(scope, key, batcher.loadKey, rules, start).run();
+        const run = (): Promise<V | undefined> =>
+          new KeyLoad(scope, key, batcher.loadKey, rules, start).run();
+        return await (rules.forceFresh ? forcedInOrder(scope, key, options, run) : run());
       } finally {
         batcher.markDecided(key);
       }

@@ -56,6 +56,11 @@ export class BulkCall {
     });
   }
 
+  /** See `Scope.inOrder`. */
+  inOrder<T>(name: string, sizeBytes: number, start: (rest: Limits | undefined) => Promise<T>): Promise<T> {
+    return this.scope.inOrder("write", name, this.#limits, start, sizeBytes);
+  }
+
   /** Calls `send` synchronously, unless an earlier request for the key's partition has timed out. */
   async attempt<T>(key: Buffer, send: (limits: Limits | undefined) => Promise<T>): Promise<T> {
     const { host } = this.scope;

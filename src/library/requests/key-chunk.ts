@@ -20,6 +20,7 @@ import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Results } from "../encoding/results.ts";
 import type { BulkCall } from "./bulk-call.ts";
 import { mayBeLockSpan } from "./reserved-keys.ts";
+import type { Limits } from "./send.ts";
 
 /** Keeps a request small enough to share a frame. */
 const batchBytesMax = recordBytesMax / 2;
@@ -70,6 +71,13 @@ export class KeyChunk<T> {
   queue<R extends Result>(operation: Operation<R | Failure>, decode: (result: R) => unknown): undefined {
     const index = this.#adding;
     invariant(index !== undefined, "an operation was queued after its key had been added");
+    const name = this.#names[index]!;
+    if (this.#bulk.scope.mustWait("write", name) && mayChange(operation)) {
+      const send = (rest?: Limits): Promise<void> => this.#send([{ index, operation, decode }], rest);
+      const sent = this.#bulk.inOrder(name, operationSizeBytes(operation), send);
+      this.#pending.push(sent.catch((error: Error) => this.#errors.set(index, error)));
+      return;
+    }
     const key = operation.keys[0]!;
     const partition = partitionOf(slotOf(key.bytes, key.from, key.to), this.#partitionCount);
     // A replica can answer a batch only if no read in it fills the near cache.
@@ -114,7 +122,7 @@ export class KeyChunk<T> {
     if (this.#unsent.delete(id)) this.#pending.push(this.#send(batch!.items));
   }
 
-  async #send(items: readonly Queued[]): Promise<void> {
+  async #send(items: readonly Queued[], rest?: Limits): Promise<void> {
     const request = this.#requestOf(items.map(({ operation }) => operation));
     const decodeAll = (given: Result): void => {
       this.resultBytes += resultSizeBytes(given);
@@ -131,7 +139,7 @@ export class KeyChunk<T> {
       for (const { index } of failed) this.#errors.set(index, error as Error);
     };
     const { host } = this.#bulk.scope;
-    const answer = this.#bulk.execute(request, decodeAll);
+    const answer = this.#bulk.execute(request, decodeAll, rest);
     const later = items.length > 1 && mayChange(request) ? host.laterWrites.follow() : undefined;
     try {
       await answer;

@@ -137,7 +137,9 @@ export async function setMany<V>(
         if (encoded.bytes.length <= compressAboveBytes)
           return chunk.queue(writeOperationOf(key, encoded, put), isStored);
         chunk.flush();
-        return bulk.attempt(key, (limits) => scope.store(key, encoded, put, isStored, limits));
+        return bulk.inOrder(name, encoded.bytes.length, (rest) =>
+          bulk.attempt(key, () => scope.store(key, encoded, put, isStored, rest)),
+        );
       });
     }
     return chunk.end(results);

@@ -46,7 +46,7 @@ export interface ReadRules<N> extends Wanted {
   readonly limits?: CallOptions;
   /** A miss isn't counted, because the load looks the key up again. */
   readonly precedesLoad?: boolean;
-  /** Replaces these rules once the read has waited for a lease, when it is too late to share a request. */
+  /** Replaces these rules once the read has waited, when it is too late to share a request. */
   readonly afterWait?: ReadRules<N>;
   /** Replaces `Scope.execute`. For `tags`, see `Scope.requiredTags`. */
   send?<R extends Result, T>(
@@ -61,7 +61,7 @@ const noRules: ReadRules<never> = {};
 
 /**
  * Returns the key's value without counting a hit or miss. May throw synchronously. Here and below, `atMs` is the start of a
- * read that has waited for a lease.
+ * read that has waited for a lease or for a write.
  */
 export function read<V, N = never>(
   scope: Scope<V>,
@@ -71,13 +71,15 @@ export function read<V, N = never>(
   atMs?: number,
 ): Read<V | N> {
   const { codec, near } = scope;
+  if (atMs === undefined && scope.mustWait("read", name)) {
+    const timeout = rules.limits?.timeout;
+    const limits = call ?? (timeout === undefined ? undefined : { timeout });
+    return afterWrites(scope, name, limits, resumedRead(scope, name, rules));
+  }
   const nearEntry = scope.findNear(name, Detail.value, call, rules, atMs);
   if (nearEntry !== undefined) return near!.valueIn(nearEntry, rules.ifNegative);
   const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.value, call ?? rules.limits) : undefined;
-  if (lapsed !== undefined)
-    return scope.afterRenewal(name, lapsed, (rest, at) =>
-      read(scope, name, rest, rules.afterWait ?? rules, at),
-    );
+  if (lapsed !== undefined) return scope.afterRenewal(name, lapsed, resumedRead(scope, name, rules));
   const isAdmitted = near?.admits(name, Detail.value, rules.admission) === true;
   // Compressed values are transferred compressed, and decompressed in this process.
   if (
@@ -96,6 +98,24 @@ export function read<V, N = never>(
   const decode = (value: Span | null): V | undefined =>
     value === null ? undefined : codec.decode(value, name);
   return rules.send === undefined ? scope.execute(request, decode, call) : rules.send(request, decode, call);
+}
+
+function resumedRead<V, N>(
+  scope: Scope<V>,
+  name: string,
+  rules: ReadRules<N>,
+): (rest: Limits | undefined, atMs: number) => Read<V | N> {
+  return (rest, atMs) => read(scope, name, rest, rules.afterWait ?? rules, atMs);
+}
+
+/** Calls `read` once the key's waiting writes have been sent. */
+function afterWrites<T>(
+  scope: Scope<unknown>,
+  name: string,
+  call: CallOptions | undefined,
+  read: (rest: Limits | undefined, atMs: number) => T | Promise<T>,
+): Promise<T> {
+  return scope.inOrder("read", name, call, (rest) => read(rest, scope.host.runtime.monotonicMs()));
 }
 
 /** Reads the value with its metadata. With `isNear`, also adds it to the near cache. */
@@ -134,6 +154,8 @@ export function exists<V>(
   call?: CallOptions,
   atMs?: number,
 ): boolean | Promise<boolean> {
+  if (atMs === undefined && scope.mustWait("read", name))
+    return afterWrites(scope, name, call, (rest, at) => exists(scope, name, rest, at));
   const nearEntry = scope.findNear(name, Detail.existence, call, undefined, atMs);
   if (nearEntry !== undefined) return !nearEntry.isNegative;
   const lapsed = atMs === undefined ? scope.findLapsed(name, Detail.existence, call) : undefined;
@@ -161,6 +183,8 @@ export function readRecord<V>(
   call?: CallOptions,
   atMs?: number,
 ): Read<EntryRecord> {
+  if (atMs === undefined && scope.mustWait("read", name))
+    return afterWrites(scope, name, call, (rest, at) => readRecord(scope, name, rest, at));
   const nearEntry = scope.findNear(name, Detail.record, call, undefined, atMs);
   const { codec, host, near } = scope;
   // The monotonic clock, by which near-cache entries expire, may stand still while a machine is suspended.

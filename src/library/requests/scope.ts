@@ -35,6 +35,7 @@ import { Mark, Weight } from "../node/call-budget.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf } from "../options/calls.ts";
 import { putWith, type SetOptions, tagBytesOf } from "../options/entry-options.ts";
 import type { DefaultOptions } from "../options/load-options.ts";
+import { type Access, type CallOrder, callOrderOf, type Start } from "./call-order.ts";
 import type { Host } from "./host.ts";
 import { mayBeLock, mayBeLockSpan, refuseLock, sessionConflict } from "./reserved-keys.ts";
 import { recordRead } from "./running-factories.ts";
@@ -99,6 +100,7 @@ export class Scope<V> {
   readonly defaults: DefaultOptions | undefined;
   readonly counts: NamespaceCounts;
   readonly policy: NamespacePolicy & AdapterPolicy;
+  readonly order: CallOrder;
   readonly #sender: typeof sendFailingFast;
   #near: NearValues<V> | undefined;
 
@@ -108,6 +110,7 @@ export class Scope<V> {
     this.codec = codec;
     this.defaults = defaults;
     this.policy = policy;
+    this.order = callOrderOf(host);
     this.#sender = policy.failFast === true ? sendFailingFast : send;
     this.namespace = namespace ?? prefix.slice(0, -separator.length);
     this.counts = counts ?? host.handle.namespaces.builtIn("");
@@ -126,6 +129,37 @@ export class Scope<V> {
     return this.policy.failFast === true
       ? host.breaker.call(0, "none", () => host.joined(call))
       : host.joined(call);
+  }
+
+  /** Like {@link joined}, for `OrderedCall.after`. Undefined once the feature level is known. */
+  untilJoined(call?: CallOptions): Promise<void> | undefined {
+    return this.host.handle.joining === undefined ? undefined : this.joined(call);
+  }
+
+  /** See `CallOrder.run`. `key` must be valid. */
+  inOrder<T>(
+    access: Access,
+    key: string,
+    limits: Limits | undefined,
+    start: Start<T>,
+    sizeBytes = 0,
+  ): Promise<T> {
+    return this.order.run({ access, target: this.prefix + key, limits, sizeBytes }, start);
+  }
+
+  /** Whether {@link inOrder} would wait. */
+  mustWait(access: Access, key: string): boolean {
+    return !this.order.isEmpty && typeof key === "string" && this.order.holds(access, this.prefix + key);
+  }
+
+  /** Like {@link execute}, for a write of `key` that follows this process's earlier updates of it. */
+  write<R extends Result, T>(
+    key: string,
+    request: Request<R | Failure>,
+    decode: (result: R) => T,
+    call?: CallOptions,
+  ): Promise<T> {
+    return this.inOrder("write", key, call, (rest) => this.execute(request, decode, rest));
   }
 
   /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
@@ -227,7 +261,7 @@ export class Scope<V> {
   put(options: SetOptions | undefined, method: string): Put {
     const put = this.codec.version.applyTo(putWith(options, this.defaults, method, this.host.runtime));
     const { evict, isLoaded } = this.policy;
-    if (evict === false) return { ...put, isExempt: true };
+    if (evict === false) return { ...put, isExempt: true, isLoaded: isLoaded === true };
     return isLoaded === true ? { ...put, isLoaded } : put;
   }
 

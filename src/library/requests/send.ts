@@ -13,7 +13,7 @@ import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "..
 import type { Host } from "./host.ts";
 
 /** Extra time for the node to report a timeout itself, because its error says whether the request was executed. */
-const timeoutGraceMs = 20;
+export const timeoutGraceMs = 20;
 /** A write up to this size may use the budget's reserve, because it may be the one that ends a lock or a load. */
 const smallWriteBytesMax = 1_024;
 /** The share of its deadline that a request gets however long it has waited, because the wait may have been a blocked event loop. */

@@ -14,6 +14,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { sleep, type Timer } from "../../base/runtime.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
+import { hasCounterTag, withoutSchemaTag } from "../../engine/keyspace/reserved-tags.ts";
 import { exclusiveLifeMs } from "../../engine/keyspace/turns.ts";
 import { endTurnOf, overtaking, takeTurnOf } from "../../engine/operations/turns.ts";
 import {
@@ -28,9 +29,11 @@ import {
 import { Status } from "../../engine/operations/types/load-completion.ts";
 import { copyOfLoaded } from "../../engine/operations/types/loads.ts";
 import type { FindTuple } from "../../engine/results/tuples.ts";
+import { integerOf } from "../../storage/integer.ts";
 import { type Encoded, isPacked } from "../encoding/codec.ts";
 import { type CallOptions, isOne, timeoutMsOf } from "../options/calls.ts";
 import { preservedOptionsOf } from "../options/entry-options.ts";
+import { runCallback } from "../requests/call-order.ts";
 import type { ReportingPut, Scope } from "../requests/scope.ts";
 import type { UpdateCall } from "./update-call.ts";
 
@@ -122,6 +125,9 @@ export class Attempt<V> {
       if (this.#isUnloaded) return;
     }
     const found = this.#found;
+    const tags = [...(found?.tags ?? []), ...(this.#first.put.tags ?? [])];
+    for (const call of this.calls) call.onTags?.(tags);
+    codec.version.refuseOtherState(found, "update", name);
     if (found !== undefined && !found.isStale && !isNegative(found) && codec.version.accepts(found)) {
       const plain = isPacked(found) ? await codec.unpack(found) : found.value;
       this.#currentBytes =
@@ -155,7 +161,8 @@ export class Attempt<V> {
     const lifeMs = this.#turnLifeMs();
     const waitMs = Math.min(waitMsMax, this.#scope.host.handle.requestDeadlineMs / 4);
     // The wait for the turn doesn't count against the caller's timeout.
-    const timeoutMs = limit && Math.min(timeoutMsOf(limit.timeout!) + 2 * waitMs, 600_000);
+    const timeoutMs =
+      limit?.timeout === undefined ? undefined : Math.min(timeoutMsOf(limit.timeout) + 2 * waitMs, 600_000);
     const call = timeoutMs === undefined ? undefined : { timeout: timeoutMs / 1_000 };
     for (let ticket = 0; ;) {
       const request = takeTurnOf(key, { ticket, lifeMs, waitMs });
@@ -190,7 +197,7 @@ export class Attempt<V> {
       try {
         const before = this.#currentBytes && codec.decodeRetained(this.#currentBytes, call.name);
         this.#argument = before;
-        const result = call.context.runInAsyncScope(call.next, undefined, before);
+        const result = call.context.runInAsyncScope(() => runCallback(call, call.next, before));
         if (!isPromise(result)) this.#accept(call, result);
         else if (calls.length === 1) return result;
         else call.discard(result);
@@ -266,10 +273,19 @@ export class Attempt<V> {
     const isMissing = found === undefined || (isNegative(found) && this.#backing === undefined);
     const keepsOptions =
       !isMissing && !found.isStale && this.#backing === undefined && this.#scope.codec.version.accepts(found);
-    return Object.assign(keepsOptions ? preservedOptionsOf(found, put, options) : { ...put }, {
-      if: isMissing ? ("absent" as const) : found.version,
-      turn: hasTurns(this.#scope) ? this.#turnOfWrite() : undefined,
-    });
+    return Object.assign(
+      keepsOptions ? preservedOptionsOf(this.#successorOf(found), put, options) : { ...put },
+      {
+        if: isMissing ? ("absent" as const) : found.version,
+        turn: hasTurns(this.#scope) ? this.#turnOfWrite() : undefined,
+      },
+    );
+  }
+
+  /** A counter that stops being a number gets the caller's version, like any other value. */
+  #successorOf(found: Found): Found {
+    if (!hasCounterTag(found) || integerOf(this.#toWrite!.bytes) !== undefined) return found;
+    return { ...found, tags: this.#scope.codec.version.withTag(withoutSchemaTag(found.tags)) };
   }
 
   /**

@@ -6,6 +6,7 @@ import type { Put } from "../../engine/operations/types/entries.ts";
 import { onAbort } from "../options/abort-listeners.ts";
 import { abortedError } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
+import type { OnTags } from "../requests/call-order.ts";
 import type { Limits } from "../requests/send.ts";
 
 export type Next<V> = (value: V | undefined) => V | undefined | PromiseLike<V | undefined>;
@@ -47,6 +48,8 @@ export class UpdateCall<V> {
   readonly options: SetOptions | undefined;
   /** The timeout of the call's requests. Other calls may share those requests, so they don't get the caller's signal. */
   limit: Limits | undefined;
+  /** Tells a waiting `invalidateTag` whether it concerns the call. */
+  onTags: OnTags | undefined;
   /** When the call last joined a queue, on the monotonic clock. */
   queuedAtMs = 0;
   /** The caller's async context, in which the callback runs. */

@@ -19,6 +19,7 @@ import { sleep } from "../../base/runtime.ts";
 import { requireFunction } from "../../config/options.ts";
 import { throwIfAborted, timeoutMsOf } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
+import type { Start } from "../requests/call-order.ts";
 import { recordRead } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
 import { restOf } from "../requests/send.ts";
@@ -63,18 +64,30 @@ export class Updates<V> {
     this.#backing = backing;
   }
 
-  /** See `Cache.update`. */
-  update(name: string, next: Next<V>, options: SetOptions | undefined): Promise<V | undefined> {
+  /** See `Cache.update`. A backed cache orders its calls itself, and passes what is left of the deadline as `leftMs`. */
+  update(
+    name: string,
+    next: Next<V>,
+    options: SetOptions | undefined,
+    leftMs?: number,
+  ): Promise<V | undefined> {
     try {
       requireFunction(next, "the second argument of update");
       const key = this.#scope.key(name);
       const put = this.#scope.put(options, "update");
       if (options?.timeout !== undefined) timeoutMsOf(options.timeout);
-      throwIfAborted(options?.signal);
       recordRead();
-      const call = new UpdateCall(name, key, next, put, options);
-      this.#enqueue(call);
-      return call.result;
+      const start: Start<V | undefined> = (rest, onTags) => {
+        throwIfAborted(options?.signal);
+        const call = new UpdateCall(name, key, next, put, options);
+        call.onTags = onTags;
+        const restMs = rest?.leftMs ?? leftMs;
+        if (restMs !== undefined) call.limit = { ...call.limit, leftMs: restMs };
+        this.#enqueue(call);
+        return call.result;
+      };
+      if (this.#backing !== undefined) return Promise.resolve(start(undefined));
+      return this.#scope.inOrder("update", name, options, start);
     } catch (error) {
       return Promise.reject(error);
     }

@@ -2,9 +2,11 @@
  * Turns a partition's writes into changes for watchers. Watchers are notified after the write is committed
  * and near caches are invalidated.
  */
+
 import type { Runtime } from "../../base/runtime.ts";
 import { type Effect, EffectKind } from "../../engine/keyspace/effects.ts";
 import { isReserved } from "../../engine/keyspace/fragments.ts";
+import { preparesCounter } from "../../engine/operations/types/entries.ts";
 import { isBackedKey, prefixOf } from "../../storage/databases.ts";
 import { decodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
 import { type Key, spanOf } from "../../storage/span.ts";
@@ -59,6 +61,7 @@ export class ChangeFollower implements Follower {
     const wantsChanges = this.#options.wantsChanges();
     for (const effect of write.effects!) {
       if (isReserved(effect.key) || isBackedKey(effect.key)) continue;
+      if (effect.by !== undefined && preparesCounter(effect.by)) continue;
       if (wantsChanges) this.#note(effect, write.cause);
       if (wantsEvents && effect.kind !== EffectKind.invalidate) this.#noteEvents(effect, write.cause);
     }

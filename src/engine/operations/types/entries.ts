@@ -12,6 +12,7 @@ import {
   tagsMax,
   typeOf,
 } from "../../../storage/extension.ts";
+import { integerBytesMax, integerOf } from "../../../storage/integer.ts";
 import { type Key, keyOf, Span, spanOf } from "../../../storage/span.ts";
 import { At } from "../../arguments/fields.ts";
 import type { Bytes } from "../../arguments/layout.ts";
@@ -34,7 +35,14 @@ import {
   type Request,
 } from "../../keyspace/operation.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
-import { hasSchema, schemaTagIn } from "../../keyspace/reserved-tags.ts";
+import {
+  counterTag,
+  existsForWrite,
+  hasCounterTag,
+  isValue,
+  schemaTagIn,
+  withoutSchemaTag,
+} from "../../keyspace/reserved-tags.ts";
 import { withKeyExpiry } from "../../keyspace/timed-hash.ts";
 import { ok } from "../../results/result.ts";
 import type { FindTuple, PutTuple, WriteTimes } from "../../results/tuples.ts";
@@ -65,8 +73,13 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
    * means absent.
    */
   readonly if?: "absent" | "present" | Version | { readonly value: Uint8Array | undefined };
-  /** For `if`, an entry whose schema version differs from that in `tags` is absent. */
+  /** For `if`, a loaded value whose schema version differs from that in `tags` is absent. */
   readonly isWithinSchema?: boolean;
+  /**
+   * With `if: "absent"`, the write precedes an increment. It gives the new entry, or the existing number, the `counterTag`.
+   * Needs feature level 11.
+   */
+  readonly sharesCounter?: boolean;
   /**
    * Completes a single-flight load. The value is passed to the waiters, and stored unless the key was written
    * or invalidated meanwhile: see `loads.ts`.
@@ -119,6 +132,9 @@ const basisMask = 3;
 /** {@link Put.isLoaded}, which every completion of a load implies. */
 const givenLoaded = 8;
 const givenWithinSchema = 16;
+const givenSharesCounter = 32;
+/** {@link Found.isState}, in the flags of a result. Nodes of 0.10.0 neither set nor read it. */
+const foundState = 1;
 const conditions = PutFlag.ifAbsent | PutFlag.ifPresent | PutFlag.ifVersion | PutFlag.ifValue;
 
 export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): OperationOf<"put"> {
@@ -134,7 +150,8 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
     (put.isCounter === true ? flags | givenCounter : flags) +
     ((put.basis ?? Basis.source) << basisShift) +
     (put.isLoaded === true || put.token !== undefined ? givenLoaded : 0) +
-    (put.isWithinSchema === true ? givenWithinSchema : 0);
+    (put.isWithinSchema === true ? givenWithinSchema : 0) +
+    (put.sharesCounter === true ? givenSharesCounter : 0);
   const code = put.turn === undefined ? Code.put : put.isUnsaved === true ? Code.putUnsaved : Code.putInTurn;
   // Filled by position, because `operation` would look up each name on this hot path.
   const numbers = new Array<number>(layouts[code]!.numbers.length);
@@ -162,6 +179,11 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
 
 function tagsAtOf(expected: Bytes | undefined): number {
   return expected === undefined ? At.put.expected : At.put.tags;
+}
+
+/** Whether the operation only prepares a counter for the increment that follows it: see {@link Put.sharesCounter}. */
+export function preparesCounter({ code, numbers }: Operation): boolean {
+  return code === Code.put && (numbers[At.put.entryFlags]! & givenSharesCounter) !== 0;
 }
 
 export function isExemptPut({ code, flags, numbers }: Operation): boolean {
@@ -241,19 +263,24 @@ export const put: Execute<"put"> = (keyspace, { keys, values, numbers, flags }) 
     });
   }
   const condition = flags & conditions;
+  const sharesCounter = (given & givenSharesCounter) !== 0;
   if (condition !== 0) {
     const before =
       condition === PutFlag.ifVersion ? keyspace.find(key) : entryFor(keyspace, key, given, tags);
-    if (!holds(before, flags, expected, lsn + keyspace.carriedLsns(tokenEpoch)))
-      return before === undefined ? notStored : notStoredOver(keyspace, before.writtenAt);
+    if (!holds(before, flags, expected, lsn + keyspace.carriedLsns(tokenEpoch))) {
+      const result = before === undefined ? notStored : notStoredOver(keyspace, before.writtenAt);
+      if (sharesCounter && before !== undefined) shareCounter(keyspace, key, before, tags);
+      return result;
+    }
   }
+  const tagBytes = tags.map(({ buffer }) => buffer);
   const endsAtMs = expiryAt(expiry, keyspace.nowMs);
   const extension = {
     ...noExtension,
     staleMs,
     idleMs,
     plainBytes,
-    tags: tags.map(({ buffer }) => buffer),
+    tags: sharesCounter ? counterTagsOf(tagBytes) : tagBytes,
     isLoaded: (given & givenLoaded) !== 0,
   };
   if (isLarge(given)) return tooLarge;
@@ -276,7 +303,26 @@ export const put: Execute<"put"> = (keyspace, { keys, values, numbers, flags }) 
 function entryFor(keyspace: Keyspace, key: Key, given: number, tags: readonly Span[]): Entry | undefined {
   const entry = keyspace.peek(key);
   if (entry === undefined || (given & givenWithinSchema) === 0) return entry;
-  return hasSchema(entry, schemaTagIn(tags.map(({ buffer }) => buffer))) ? entry : undefined;
+  return existsForWrite(entry, schemaTagOf(tags)) ? entry : undefined;
+}
+
+function schemaTagOf(tags: readonly Span[]): Buffer | undefined {
+  return tags.length === 0 ? undefined : schemaTagIn([tags[0]!.buffer]);
+}
+
+/** An entry of version 0 that has no room for another tag keeps its version. */
+function counterTagsOf(tags: readonly Buffer[]): readonly Buffer[] {
+  const own = withoutSchemaTag(tags);
+  return own.length < tagsMax ? [counterTag, ...own] : tags;
+}
+
+/** Makes a number that `set` has stored a counter of all versions. `tags` are the caller's. */
+function shareCounter(keyspace: Keyspace, key: Key, entry: Entry, tags: readonly Span[]): void {
+  if (hasCounterTag(entry) || entry.extension.isLoaded || !isValue(entry) || entry.isOpaque) return;
+  // A Redis client's key stays one, unless the caller couldn't read it.
+  if (entry.extensionBytes === 0 && schemaTagOf(tags) === undefined) return;
+  if (entry.storedBytes > integerBytesMax || integerOf(entry.stored) === undefined) return;
+  keyspace.setFlagged(key, entry.flagged(entry.stored, { tags: counterTagsOf(entry.tags) }), entry.endsAtMs);
 }
 
 function storedFlags(given: number, putFlags: number): number {
@@ -381,6 +427,8 @@ export interface Found {
   /** Whether the entry was stored with {@link Put.isExempt} and, below, with {@link Put.isCounter}. */
   readonly isExempt?: boolean;
   readonly isCounter?: boolean;
+  /** Whether the entry is known not to be a loaded value, so that nothing could restore it. */
+  readonly isState?: boolean;
   /**
    * The number by which invalidations refer to the reader's near-cache entry: see `node/near/`. Undefined if
    * the reader may not cache it.
@@ -467,7 +515,7 @@ export function findResultOf(
   const { storedAtMs, staleMs, idleMs, plainBytes, tags, writtenUs } = extension;
   return findTuple.encode({
     value: spanOf(value),
-    flags: (entry.flags & (givenFlags | Flag.exempt)) >>> 0,
+    flags: ((entry.flags & (givenFlags | Flag.exempt)) | (extension.isLoaded ? 0 : foundState)) >>> 0,
     // A stale entry of a backed cache is saved under the version of its write.
     tokenEpoch: (isStale && extension.writtenTokenEpoch) || keyspace.tokenEpoch,
     lsn: writtenAt,
@@ -520,6 +568,7 @@ export function foundOf(result: FindTuple | null): Found | undefined {
     flags,
     isExempt,
     isCounter,
+    isState: (fields.flags & foundState) !== 0,
     version: { tokenEpoch: fields.tokenEpoch, lsn: fields.lsn, isStale },
     isStale,
     ttlMs: fields.ttlMs,

@@ -17,7 +17,7 @@ import {
   onlyUnversioned,
   type ResultOf,
 } from "../../keyspace/operation.ts";
-import { hasSchema } from "../../keyspace/reserved-tags.ts";
+import { existsForWrite, hasSchema } from "../../keyspace/reserved-tags.ts";
 import type { Failure } from "../../results/result.ts";
 import { ok, stringTooLong, wrongType } from "../../results/result.ts";
 import { entryTuple } from "../../results/tuples.ts";
@@ -60,7 +60,7 @@ export const set: Execute<"set"> = (keyspace, { keys, values, numbers, flags }) 
   }
   if ((flags & SetFlag.dated) !== 0) {
     const before = (flags & SetFlag.ifAbsent) === 0 ? undefined : keyspace.peek(key);
-    if (before !== undefined && hasSchema(before, undefined)) return null;
+    if (before !== undefined && existsForWrite(before, undefined)) return null;
     keyspace.setFlagged(
       key,
       datedBytes(Math.floor(keyspace.nowMs), value),
@@ -95,8 +95,15 @@ export const compareAndSet: Execute<"compareAndSet"> = (keyspace, { keys, values
   return 1;
 };
 
-/** Returns the deleted value, or null. */
-export const getDelete: Execute<"getDelete"> = (keyspace, { keys }) => {
+/** Returns the deleted value, or null. With `schemaTag`, it keeps another version's entry, unless that is a loaded value. */
+export const getDelete: Execute<"getDelete"> = (keyspace, { keys, values }) => {
+  const schemaTag = values[At.getDelete.schemaTag]?.buffer;
+  const entry = schemaTag && keyspace.peek(keys[0]!);
+  if (
+    entry?.extension.isLoaded === false &&
+    !hasSchema(entry, schemaTag!.length === 0 ? undefined : schemaTag)
+  )
+    return null;
   const value = copyOf(keyspace.read(keys[0]!)?.buffer);
   if (keyspace.type !== Type.string) return wrongType;
   if (value !== null) keyspace.delete(keys[0]!);

@@ -235,7 +235,7 @@ export const stringCommands = defineCommands("string", {
     flags: "write fast",
     categories: "write string fast",
     keys: [keyAt(1, "RW access delete")],
-    plan: ([, key]) => planOfOne(ofKey(Code.getDelete, key!)),
+    plan: ([, key]) => planOfOne(operation(Code.getDelete, [key!], {})),
   },
   getex: {
     summary: "Reads a string and can change or clear its TTL",
