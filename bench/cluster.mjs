@@ -79,7 +79,7 @@ const singleCases = [
 /** Options of `createCache`, by the name of the subject. */
 const libraries = {
   ringcache: {},
-  "with near": { near: { maxMemory: "64mb" } },
+  "with near": { near: { maxMemory: "64mb", frozen: true } },
   "with two replicas": { backups: 2 },
 };
 

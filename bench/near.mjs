@@ -45,7 +45,10 @@ async function plainCalls(call, seconds) {
 }
 
 async function reads(plan) {
-  const cache = await createCache({ coordination: new Embedded(), near: { maxMemory: "16mb" } });
+  const cache = await createCache({
+    coordination: new Embedded(),
+    near: { maxMemory: "16mb", frozen: true },
+  });
   const manager = createManager();
   const bento = new BentoCache({
     default: "memory",

@@ -72,7 +72,7 @@ test("the cache's defaults don't change how long the entries of an adapter live"
 });
 
 test("with a near cache, Keyv and a namespace with `near: false` return objects that callers may change", async () => {
-  const cache = await createCache({ coordination: new Embedded(), near: { maxMemory: "1mb" } });
+  const cache = await createCache({ coordination: new Embedded(), near: { maxMemory: "1mb", frozen: true } });
   onTestFinished(() => cache.close());
   const keyv = new Keyv5({ store: new KeyvRingcache(cache) });
   Object.assign(keyv, { serialize: undefined, deserialize: undefined });
