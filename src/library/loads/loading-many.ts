@@ -115,11 +115,18 @@ function factoryValuesOf<V>(
   asked: ReadonlyMap<string, unknown>,
 ): ReadonlyMap<string, V | undefined> {
   let values: ReadonlyMap<string, V | undefined>;
+  let list: (readonly [string, V | undefined])[];
   try {
-    values = pairs instanceof Map ? pairs : new Map(pairs);
+    list = pairs instanceof Map ? [] : [...(pairs ?? [])];
+    values = pairs instanceof Map ? pairs : new Map(list);
   } catch {
     throw new TypeError(`it must return a Map, or pairs of keys and values, not ${described(pairs)}`);
   }
+  const long = list.find((pair) => Array.isArray(pair) && pair.length > 2);
+  if (long !== undefined)
+    throw new TypeError(
+      `it must return pairs, not ${long.length} elements; set a ttl or tags with context.of(key)`,
+    );
   // Numeric ids, or rows in place of pairs, match no key: every value would count as missing.
   if (values.size > 0 && ![...values.keys()].some((key) => typeof key === "string")) {
     const [key] = values.keys();
@@ -136,6 +143,16 @@ function factoryValuesOf<V>(
       throw new TypeError(`it must return the key ${described(key)} as it was given, in the same case`);
   }
   return values;
+}
+
+/** A load with `forceFresh` replaces the entry, so it waits for updates as a write does. */
+export function forcedInOrder<T>(
+  scope: Scope<unknown>,
+  key: string,
+  options: LoadOptions,
+  load: () => Promise<T>,
+): Promise<T> {
+  return scope.mustWait("write", key) ? scope.inOrder("write", key, options, load) : load();
 }
 
 /** See `Cache.getOrSetMany`. */
@@ -188,7 +205,9 @@ async function loadMany<V>(
         const onWait = (): void => batcher.markDecided(key);
         const onTakeover = (): void => batcher.markUndecided(key);
         const start = { askedAtMs, first: reads.get(key), signal: options.signal, onWait, onTakeover };
-        return await new KeyLoad(scope, key, batcher.loadKey, rules, start).run();
+        const run = (): Promise<V | undefined> =>
+          new KeyLoad(scope, key, batcher.loadKey, rules, start).run();
+        return await (rules.forceFresh ? forcedInOrder(scope, key, options, run) : run());
       } finally {
         batcher.markDecided(key);
       }
