@@ -1,6 +1,6 @@
 /** `ringcache/store`: a cache in front of the application's database. */
 import { RingcacheError } from "../base/errors.ts";
-import { described } from "../config/options.ts";
+import { described, refuseExtra } from "../config/options.ts";
 import { oldestPeer } from "../config/release.ts";
 import { type BackedCache, backedCacheMethod } from "../library/backed/backed-cache.ts";
 import type { BackedCacheOptions } from "../library/backed/options.ts";
@@ -34,7 +34,14 @@ export function backedCache<V = unknown>(
   cache: Cache<never> | Cache,
   name: string,
   options: BackedCacheOptions<V>,
+): BackedCache<V>;
+export function backedCache<V>(
+  cache: Cache<never> | Cache,
+  name: string,
+  options: BackedCacheOptions<V>,
+  ...extra: unknown[]
 ): BackedCache<V> {
+  refuseExtra(extra, "backedCache");
   const backed = (cache as Backable<V> | undefined)?.[backedCacheMethod]?.(name, options);
   if (backed !== undefined) return backed;
   const message = `backedCache needs a cache of release ${oldestPeer.release} or later, not ${described(cache)}`;

@@ -120,6 +120,14 @@ export function isPlainObject(value: unknown): value is object {
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
+/** Throws OPTION_INVALID unless all arguments after the method's last parameter are undefined. */
+export function refuseExtra(extra: readonly unknown[], method: string): void {
+  const given = extra.find((one) => one !== undefined);
+  if (given === undefined) return;
+  const message = `${method} doesn't take the extra argument ${described(given)}; options go in one object`;
+  throw new RingcacheError("OPTION_INVALID", message);
+}
+
 /** Describes a value of any type for an error message. */
 export function described(value: unknown): string {
   if (typeof value === "string") return JSON.stringify(value.length > 80 ? `${value.slice(0, 80)}…` : value);

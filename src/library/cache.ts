@@ -4,7 +4,7 @@ import { brand } from "../base/brand.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import type { Duration } from "../config/durations.ts";
-import { requireFunction } from "../config/options.ts";
+import { refuseExtra, requireFunction } from "../config/options.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
 import type { CacheNode } from "../node/node.ts";
 import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
@@ -41,7 +41,7 @@ import { type NamespaceOptions, namespaceScopeOf } from "./namespaces.ts";
 import { Mark, Weight } from "./node/call-budget.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
-import { isFromMap, refuseExtra, refuseExtraArguments } from "./options/extra-arguments.ts";
+import { isFromMap, refuseExtraArguments } from "./options/extra-arguments.ts";
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
 import { checkLoad, type LoadOptions } from "./options/load-options.ts";
 import {
@@ -333,8 +333,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Returns a function that caches the results of `fn` as `getOrSet` does, under keys that it derives from the arguments.
-   * `fn` is called without `this`, and `rethrow` defaults to true. A result with a class instance that the serializer would alter isn't cached. Throws OPTION_INVALID. A call rejects with KEY_INVALID if an argument
-   * isn't data, such as a function.
+   * `fn` is called without `this`, and `rethrow` defaults to true. Throws OPTION_INVALID, also without a `ttl`, or if the
+   * process has memoized another function under the `name`. A call rejects with KEY_INVALID if an argument isn't data,
+   * such as a function.
    *
    * @example
    * const double = cache.memoize(async (n) => 2 * n, { name: "double", ttl: "10m" });
@@ -394,7 +395,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Stores a value. With `if`, the result says whether the condition was met. Also throws VALUE_TOO_LARGE (over 16
-   * MiB), TTL_INVALID and OPTION_INVALID.
+   * MiB), FIELD_INVALID for a value that the serializer would alter, TTL_INVALID and OPTION_INVALID.
    *
    * @example
    * await cache.set("a", 1, { ttl: "10m" });
@@ -679,8 +680,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Runs `work` while it holds the lock, and returns its result. It renews the lock meanwhile, and releases it however
-   * the work ends. Throws LOCK_HELD if another caller still holds the lock after `wait`, and LOCK_LOST if the lock
-   * couldn't be renewed.
+   * the work ends. With `sharedCache`, renewals continue while the event loop is blocked, for up to ten times the `ttl`.
+   * Throws LOCK_HELD if another caller still holds the lock after `wait`, and LOCK_LOST if the lock couldn't be renewed.
    *
    * @example
    * await cache.withLock("invoices", async ({ token }) => token.length, { wait: "5s" }); // 25

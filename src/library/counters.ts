@@ -17,6 +17,7 @@ import type { Limits } from "./requests/send.ts";
 import { tooManyConflicts, updateAttemptsMax } from "./updates/updates.ts";
 
 const zero = Buffer.from("0");
+const negativeZero = Buffer.from("-0");
 
 /** See `Cache.increment`. */
 export async function increment(
@@ -53,11 +54,21 @@ async function sendIncrement(
     try {
       return await scope.execute(request, ([, sum]) => sumOf(key, sum), options);
     } catch (error) {
-      if (!(error instanceof RingcacheError && error.code === "WRONG_TYPE")) throw error;
+      if (!(await isRewritable(scope, key, error as RingcacheError, options))) throw error;
     }
     await rewriteAsCounter(scope, key, options);
   }
   throw tooManyConflicts();
+}
+
+async function isRewritable(
+  scope: Scope<unknown>,
+  name: string,
+  { code, outcome }: RingcacheError,
+  call?: CallOptions,
+): Promise<boolean> {
+  if (code !== "FIELD_INVALID" || outcome !== "none") return code === "WRONG_TYPE";
+  return (await find(scope, scope.key(name), call))?.value.equals(negativeZero) === true;
 }
 
 /** Builds the operations that create a counter with `put` if it is missing, and add to it. The second returns the sum. */
@@ -89,13 +100,14 @@ export function sumOf(key: string, sum: ResultOf<"add"> | null): number {
 }
 
 /**
- * The owner can increment only decimal text, so this rewrites a structured or compressed integer in that
+ * The owner can increment only decimal text, so this rewrites -0 or a structured or compressed integer in that
  * form. Throws WRONG_TYPE for a collection.
  */
 async function rewriteAsCounter(scope: Scope<unknown>, name: string, call?: CallOptions): Promise<void> {
   const key = scope.key(name);
   const found = await find(scope, key, call);
-  if (found === undefined || found.isStale || (found.flags & opaqueFlags) === 0) return;
+  if (found === undefined || found.isStale) return;
+  if ((found.flags & opaqueFlags) === 0 && !found.value.equals(negativeZero)) return;
   const bytes = await scope.codec.unpack(found);
   let value: unknown;
   try {

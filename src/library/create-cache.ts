@@ -1,7 +1,7 @@
 /** Opens a cache whose node runs on the application's thread. */
 import { inNeutralContext } from "../base/neutral-context.ts";
 import { keptAlive, systemRuntime } from "../base/runtime.ts";
-import { requireChoice } from "../config/options.ts";
+import { refuseExtra, requireChoice } from "../config/options.ts";
 import { memberOptionsOf } from "../ring/member-options.ts";
 import { Cache } from "./cache.ts";
 import { DirectNode } from "./node/direct-node.ts";
@@ -33,8 +33,13 @@ const joinModes = ["wait", "background"] as const;
  * PORT_UNUSABLE, and DEADLINE_EXCEEDED if it hasn't joined within `startTimeoutMs`. With `data`, also throws
  * DATA_DIR_FOREIGN, DATA_DIR_LOCKED, DATA_DIR_TOO_NEW, DATA_DIR_OUT_OF_SYNC, DATA_CORRUPT and ATTIC_FULL.
  */
-export function createCache<V = unknown>(options: CreateCacheOptions<V> = {}): Promise<Cache<V>> {
-  return keptAlive(
+export function createCache<V = unknown>(options?: CreateCacheOptions<V>): Promise<Cache<V>>;
+export async function createCache<V>(
+  options: CreateCacheOptions<V> = {},
+  ...extra: unknown[]
+): Promise<Cache<V>> {
+  refuseExtra(extra, "createCache");
+  return await keptAlive(
     systemRuntime,
     inNeutralContext(() => openCache(options)),
   );

@@ -15,7 +15,7 @@ import {
 import { isFailure, succeeded, wrongTypeError } from "../engine/results/result.ts";
 import type { PutTuple } from "../engine/results/tuples.ts";
 import { Flag } from "../storage/extension.ts";
-import { encodeWithByteLists, jsonSerializer, structuredSerializer } from "./encoding/serializers.ts";
+import { encodeJson, jsonSerializer, structuredSerializer } from "./encoding/serializers.ts";
 import { versionOf, versionText } from "./encoding/versions.ts";
 import { type CallOptions, checkCall } from "./options/calls.ts";
 import type { Condition, SetOptions } from "./options/entry-options.ts";
@@ -133,7 +133,7 @@ function otherFormOf<V>({ codec }: Scope<V>, value: V, usual: Buffer): Buffer | 
     return Number.isSafeInteger(value) ? Buffer.from(`${value}`) : undefined;
   // A list of bytes takes up to three times the space of their base64.
   if (codec.serializer !== jsonSerializer || usual.length > valueSizeBytesMax / 8) return undefined;
-  return encodeWithByteLists(value);
+  return encodeJson(value, codec.classes, true);
 }
 
 /** See `Cache.pull`. */

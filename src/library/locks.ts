@@ -23,6 +23,7 @@ import { versionText } from "./encoding/versions.ts";
 import { find } from "./entries.ts";
 import { lockWriteOf } from "./node/lock-write.ts";
 import { type CallOptions, callOptionNames, throwIfAborted } from "./options/calls.ts";
+import { refuseExtraArguments } from "./options/extra-arguments.ts";
 import { isLock, lockConflict, lockPrefix } from "./requests/reserved-keys.ts";
 import type { Scope } from "./requests/scope.ts";
 import { send } from "./requests/send.ts";
@@ -160,6 +161,10 @@ export class Lease implements AsyncDisposable {
   #version: Version;
   /** The longest TTL that the lock may have. */
   #ttlMsMax: number;
+
+  static {
+    refuseExtraArguments(Lease.prototype, { counts: { renew: 1, release: 0 } });
+  }
 
   /** @internal Use `cache.lock()`. */
   constructor(claim: Claim, version: Version, sentAtMs: number) {

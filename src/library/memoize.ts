@@ -7,7 +7,13 @@ import { RingcacheError } from "../base/errors.ts";
 import { ownString } from "../base/own-string.ts";
 import { RecentMap } from "../base/recent-map.ts";
 import type { Duration } from "../config/durations.ts";
-import { described, requireBoolean, requireFunction, requireOptions } from "../config/options.ts";
+import {
+  described,
+  refuseExtra,
+  requireBoolean,
+  requireFunction,
+  requireOptions,
+} from "../config/options.ts";
 import { ArgumentCopy } from "./encoding/argument-copy.ts";
 import { digestOf, hashOf, textOf } from "./encoding/argument-digest.ts";
 import { ArgumentForms, HiddenState } from "./encoding/argument-form.ts";
@@ -88,7 +94,10 @@ export function memoize<Args extends unknown[], T>(
   const calls = new MemoizedCalls(parent.host, scope, fn, { ...options });
   return Object.assign((...args: Args): Promise<T> => calls.call(args), {
     invalidate: async (...args: Args): Promise<boolean> => await results.delete(calls.keyOf(args)),
-    clear: (): Promise<void> => results.clear(),
+    async clear(...extra: unknown[]): Promise<void> {
+      refuseExtra(extra, "clear");
+      await results.clear();
+    },
   });
 }
 

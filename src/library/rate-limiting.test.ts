@@ -119,6 +119,18 @@ test.each([0, 0.1])(
   },
 );
 
+test("an unnamed limit whose window is the time until midnight is refused, but constant windows aren't", async () => {
+  const cache = await createTestCache();
+  const outcomes: unknown[] = [];
+  for (let i = 0; i < 20; i++) {
+    const call = cache.rateLimit("alice", { limit: 2, window: 40_000 - i });
+    outcomes.push(await call.then(({ allowed }) => allowed).catch(({ code }) => code));
+    for (const window of [2, 1]) await cache.rateLimit("alice", { limit: 3, window });
+    cache.advance(1);
+  }
+  expect(outcomes).toEqual([true, true, ...Array(18).fill("OPTION_INVALID")]);
+});
+
 test("a name gets another window only in another namespace, or once its windows have ended", async () => {
   const cache = await createTestCache();
   const [second, day] = ["1s", "1d"].map((window) => ({ name: "api", limit: 2, window: window as "1s" }));

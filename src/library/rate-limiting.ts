@@ -11,9 +11,9 @@ import { sumOf } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./options/calls.ts";
 import { putFrom } from "./options/entry-options.ts";
+import { refuseCountdown, requireFixedWindow } from "./rate-limits/fixed-windows.ts";
 import { type CountedCall, countedCallOf, type LocalCounter } from "./rate-limits/local-counter.ts";
 import type { Rule } from "./rate-limits/local-window.ts";
-import { requireFixedWindow } from "./rate-limits/named-windows.ts";
 import type { Scope } from "./requests/scope.ts";
 
 export interface RateLimitOptions extends CallOptions {
@@ -117,6 +117,7 @@ function limitOf(scope: Scope<unknown>, subject: string, options: RateLimitOptio
   requireKey(subject);
   const namespace = counterNamespaceOf(windowMs, name);
   if (name !== undefined) requireFixedWindow(scope, name, windowMs, method === "rateLimit");
+  else refuseCountdown(scope, limit, windowMs);
   const key = name === undefined ? `${namespace};${limit}:${subject}` : `${namespace}:${subject}`;
   return { key, windowMs, limit, cost, tolerance };
 }

@@ -224,6 +224,12 @@ test("a memoized function returns what the function would have, for similar argu
   await fc.assert(property, { numRuns: 200, endOnFailure: true });
 });
 
+test("a counter continues from -0", async () => {
+  const cache = await createTestCache();
+  await cache.set("balance", -0);
+  expect([await cache.get("balance"), await cache.increment("balance", 2)]).toEqual([-0, 2]);
+});
+
 test("a duration keeps its units", async () => {
   const cache = await createTestCache<Temporal.Duration>();
   const names = ["days", "minutes", "seconds", "milliseconds", "microseconds", "nanoseconds"] as const;

@@ -1,6 +1,6 @@
 /** The entry point for applications: a cache whose node has its own thread and stops with the process. */
 import { RingcacheError } from "../base/errors.ts";
-import { canHoldOptions, notOptions } from "../config/options.ts";
+import { canHoldOptions, notOptions, refuseExtra } from "../config/options.ts";
 import { type Embedded, memberOptionsOf } from "../ring/member-options.ts";
 import type { Cache } from "./cache.ts";
 import type { CreateCacheOptions } from "./create-cache.ts";
@@ -54,7 +54,9 @@ export interface SharedCache<V = unknown> extends Cache<V> {
  * const cache = sharedCache({ coordination: "./.ringcache" });
  * await cache.getOrSet("user:1", async () => "Alice", { ttl: "10m" }); // "Alice"
  */
-export function sharedCache<V = unknown>(options: SharedCacheOptions<V>): SharedCache<V> {
+export function sharedCache<V = unknown>(options: SharedCacheOptions<V>): SharedCache<V>;
+export function sharedCache<V>(options: SharedCacheOptions<V>, ...extra: unknown[]): SharedCache<V> {
+  if (typeof options !== "string") refuseExtra(extra, "sharedCache");
   const { cache, node } = openShared(checkedOptions(options ?? {}));
   node.startWithServer();
   return cache as SharedCache<V>;

@@ -6,7 +6,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { inNeutralContext } from "../base/neutral-context.ts";
 import { keptAlive, systemRuntime } from "../base/runtime.ts";
-import { described, isPlainObject, requireFunction } from "../config/options.ts";
+import { described, isPlainObject, refuseExtra, requireFunction } from "../config/options.ts";
 import type { Handlers, RingWithHandlers } from "./handler-types.ts";
 import { startMembership } from "./join.ts";
 import { checkedHooks, type MemberOptions, memberOptionNames, memberOptionsOf } from "./member-options.ts";
@@ -57,8 +57,9 @@ export function joinRing<H extends Handlers>(
   options: JoinRingOptions<H> & { readonly handlers: H },
 ): Promise<RingWithHandlers<H>>;
 export function joinRing(options?: JoinRingOptions): Promise<Ring>;
-export function joinRing(options: JoinRingOptions = {}): Promise<Ring> {
-  return keptAlive(
+export async function joinRing(options: JoinRingOptions = {}, ...extra: unknown[]): Promise<Ring> {
+  refuseExtra(extra, "joinRing");
+  return await keptAlive(
     systemRuntime,
     inNeutralContext(() => openRing(options)),
   );

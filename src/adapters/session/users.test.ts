@@ -13,6 +13,7 @@ import {
   userOf,
 } from "../../../tests/adapters/session-site.ts";
 import { RingcacheSessionStore } from "../session.ts";
+import { SessionUsers } from "./users.ts";
 
 const options = { userOf: (session: { user?: unknown }) => session.user };
 const logInAs =
@@ -40,12 +41,9 @@ async function usersOf(store: RingcacheSessionStore): Promise<unknown[]> {
   return Object.values(sessions).flatMap(({ user }) => user ?? []);
 }
 
-test("a user's tag stays the same between releases, or a logout would miss the stored sessions", async () => {
-  const { cache } = await cacheWithClock();
-  await new RingcacheSessionStore(cache, options).destroyUser(7);
-  expect(await Array.fromAsync(cache.keys())).toEqual([
-    "session-logouts:session-user:tcG-9VzLqtlZbeP0C8_tHCtI6eoKQwgfgKpoPrgI2U0",
-  ]);
+test("a user's tag stays the same between releases, or a logout would miss the stored sessions", () => {
+  const users = new SessionUsers(() => 7, { prefix: "session:" } as never, undefined as never);
+  expect(users.tagOf({} as never)).toBe("session-user:tcG-9VzLqtlZbeP0C8_tHCtI6eoKQwgfgKpoPrgI2U0");
 });
 
 describe.each(libraries)("with %s", (library) => {

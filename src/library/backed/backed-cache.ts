@@ -14,12 +14,12 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { keptAlive } from "../../base/runtime.ts";
-import { described, requireFunction, requireIterable } from "../../config/options.ts";
+import { described, refuseExtra, requireFunction, requireIterable } from "../../config/options.ts";
 import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { jsonSerializer } from "../encoding/serializers.ts";
 import { type CallOptions, checkCall } from "../options/calls.ts";
-import { refuseExtra, refuseExtraArguments } from "../options/extra-arguments.ts";
+import { refuseExtraArguments } from "../options/extra-arguments.ts";
 import { BulkCall } from "../requests/bulk-call.ts";
 import { inChunks } from "../requests/chunks.ts";
 import { type Negative, negative, type ReadRules, read } from "../requests/reading.ts";

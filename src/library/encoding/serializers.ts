@@ -30,10 +30,6 @@ export function encodeJson(value: unknown, classes?: Classes, listsAllBytes?: bo
   return jsonBytesOf(value, (given) => stringifyTyped(given, classes, listsAllBytes));
 }
 
-export function encodeWithByteLists(value: unknown): Buffer {
-  return encodeJson(value, undefined, true);
-}
-
 /** For frameworks whose stores are defined to apply `JSON.stringify`. */
 export const plainJsonSerializer: Serializer<unknown> = {
   encode: (value) => jsonBytesOf(value, stringifyPlain),

@@ -3,6 +3,7 @@ import { AsyncResource } from "node:async_hooks";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { type Duration, requireDuration } from "../../config/durations.ts";
+import { refuseExtra } from "../../config/options.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
 import type { Put } from "../../engine/operations/types/entries.ts";
 import { Basis } from "../../engine/operations/types/load-completion.ts";
@@ -74,11 +75,12 @@ export class FactoryCall<V> implements FactoryContext<V> {
   }
 
   // These are arrow functions, because factories destructure the context.
-  readonly ttl = (ttl: Duration): void => {
+  readonly ttl = (ttl: Duration, ...extra: unknown[]): void => {
+    refuseExtra(extra, "ttl");
     const isOver = typeof ttl === "number" && ttl <= 0;
     this.isExpired =
       isOver || (ttl !== Infinity && requireDuration(ttl, "ttl", { code: "TTL_INVALID" }) === 0);
-    this.#ttl = ttl === Infinity ? 0 : ttl;
+    this.#ttl = ttl;
   };
 
   readonly tags = (...tags: string[]): void => {
@@ -89,7 +91,8 @@ export class FactoryCall<V> implements FactoryContext<V> {
     }
   };
 
-  readonly skip = <T extends V>(value?: T): T | undefined => {
+  readonly skip = <T extends V>(value?: T, ...extra: unknown[]): T | undefined => {
+    refuseExtra(extra, "skip");
     this.isSkipped = true;
     return value;
   };

@@ -165,7 +165,7 @@ export class KeyLoad<V> {
     const own = enclosingFactories().filter(
       (outer) => outer.clusterId === this.#loads.clusterId && outer.key.equals(key),
     );
-    if (own.some((outer) => Reflect.get(outer, "version") === scope.codec.version.text))
+    if (own.some((outer) => outer.version === scope.codec.version.text))
       throw new RingcacheError("FACTORY_FAILED", `the factory for "${name}" requested its own key`);
     return own.length > 0;
   }

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { backedCache } from "../../adapters/store.ts";
-import { Cache, createCache, Embedded } from "../../index.ts";
+import { Cache, createCache, Embedded, sharedCache } from "../../index.ts";
+import { joinRing } from "../../ring/index.ts";
 import { createTestCache } from "../../testing.ts";
 
 const one = () => 1;
@@ -90,4 +91,23 @@ test("an extra element of an entry is refused", async () => {
     whenHookFails: "continue",
   });
   expect([...(await hooked.getMany(["k", "error"]))]).toEqual([["error", "OPTION_INVALID"]]);
+});
+
+test("the entry points, a lock, a factory's context and a memoized function refuse an extra argument", async () => {
+  const cache = await createTestCache();
+  const lock = (await cache.lock("k", { ttl: 1 }))!;
+  const options = { coordination: new Embedded() };
+  const withExtra = (method: (...args: never[]) => unknown, self: unknown, ...args: unknown[]) =>
+    Promise.try(() => Reflect.apply(method, self, [...args, { ttl: 1 }]));
+  const calls = [
+    ...[sharedCache, createCache, joinRing].map((open) => withExtra(open, undefined, options)),
+    withExtra(backedCache, undefined, cache, "rows", { load: () => new Map() }),
+    withExtra(lock.renew, lock, 1),
+    withExtra(lock.release, lock),
+    withExtra(cache.memoize(one, { name: "one", ttl: 1 }).clear, undefined),
+    cache.getOrSet("a", ({ ttl }) => withExtra(ttl, undefined, 1), { rethrow: true }),
+    cache.getOrSet("b", ({ skip }) => withExtra(skip, undefined, 1), { rethrow: true }),
+  ];
+  for (const outcome of await Promise.allSettled(calls))
+    expect(outcome).toMatchObject({ reason: { message: expect.stringContaining("extra argument") } });
 });

@@ -1,6 +1,6 @@
 /** Refuses the arguments and elements that JavaScript would drop silently, such as a `ttl` in the wrong place. */
 import { RingcacheError } from "../../base/errors.ts";
-import { described, requireIterable } from "../../config/options.ts";
+import { refuseExtra, requireIterable } from "../../config/options.ts";
 
 interface Signatures<Name> {
   /** The most arguments that each method takes. */
@@ -14,14 +14,6 @@ interface Signatures<Name> {
 /** Whether the arguments after a key are those that `keys.map(cache.get, cache)` passes. */
 export function isFromMap(index: unknown, keys: unknown): boolean {
   return typeof index === "number" && Array.isArray(keys);
-}
-
-/** Throws OPTION_INVALID unless all arguments after the method's last parameter are undefined. */
-export function refuseExtra(extra: readonly unknown[], method: string): void {
-  const given = extra.find((one) => one !== undefined);
-  if (given === undefined) return;
-  const message = `${method} doesn't take the extra argument ${described(given)}; options go in one object`;
-  throw new RingcacheError("OPTION_INVALID", message);
 }
 
 /** Makes the methods of a class call {@link refuseExtra}. */

@@ -5,6 +5,8 @@ import { Basis } from "../../engine/operations/types/load-completion.ts";
 export interface RunningFactory {
   readonly clusterId: string | object;
   readonly key: Buffer;
+  /** See `SchemaVersion.text`. */
+  readonly version: string;
   readonly call: { basis: Basis };
   /** When the factory started and when it times out, on the monotonic clock. */
   readonly startedAtMs: number;

@@ -8,6 +8,8 @@ interface NamedWindow {
   readonly windowMs: number;
   /** When the last window that this process may have started ends, on the wall clock. */
   endsAtMs: number;
+  /** How many windows in a row have been shorter than the one before, but have ended at the same time. */
+  readonly countdowns?: number;
 }
 
 interface LimitScope {
@@ -15,6 +17,8 @@ interface LimitScope {
   readonly prefix: string;
 }
 
+const sameEndMs = 1_000;
+const advice = 'For a limit that ends at midnight, use a window of "1d" and put the date in the key';
 const namesMin = 4_096;
 const windowsByHost = new WeakMap<object, RecentMap<NamedWindow>>();
 
@@ -34,7 +38,23 @@ export function requireFixedWindow(
   } else if (known !== undefined && nowMs < known.endsAtMs) {
     throw new RingcacheError(
       "OPTION_INVALID",
-      `the rate limit ${described(name)} has a window of ${known.windowMs} ms, not ${windowMs} ms: give each window its own name. For a limit that ends at midnight, use a window of "1d" and put the date in the key`,
+      `the rate limit ${described(name)} has a window of ${known.windowMs} ms, not ${windowMs} ms: give each window its own name. ${advice}`,
     );
   } else if (isCounted) windows.set(id, { windowMs, endsAtMs: nowMs + windowMs });
+}
+
+/** Limits without a name may have any windows, but not the time until a fixed moment. Throws OPTION_INVALID. */
+export function refuseCountdown({ host, prefix }: LimitScope, limit: number, windowMs: number): void {
+  const windows = windowsByHost.getOrInsertComputed(host, () => new RecentMap(namesMin));
+  const id = `${prefix}\0\0${limit}`;
+  const known = windows.get(id);
+  if (known?.windowMs === windowMs) return;
+  const endsAtMs = host.runtime.wallMs() + windowMs;
+  const isShorter = known !== undefined && windowMs < known.windowMs;
+  const countdowns =
+    isShorter && Math.abs(endsAtMs - known.endsAtMs) <= sameEndMs ? (known.countdowns ?? 0) + 1 : 0;
+  // Two constant windows can end together by chance.
+  if (countdowns > 1)
+    throw new RingcacheError("OPTION_INVALID", `the window of a rate limit must be constant. ${advice}`);
+  windows.set(id, { windowMs, endsAtMs, countdowns });
 }
