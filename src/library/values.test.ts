@@ -5,7 +5,7 @@ import { entryPoints } from "../../tests/support/entry-points.ts";
 import type { Cache, ErrorHandler } from "../index.ts";
 import { createTestCache } from "../testing.ts";
 import { settledBatch } from "./encoding/results.ts";
-import { encodeWithByteLists } from "./encoding/serializers.ts";
+import { encodeJson } from "./encoding/serializers.ts";
 
 async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   const found: T[] = [];
@@ -66,7 +66,7 @@ describe.each(entryPoints)("$name", (entryPoint) => {
 
   test("compareAndSet matches large bytes that were stored below feature level 10", async () => {
     const [image, next] = [Buffer.alloc(2_000, 7), Buffer.alloc(2_000, 8)];
-    await member.namespace("images", { serializer: "bytes" }).set("logo", encodeWithByteLists(image));
+    await member.namespace("images", { serializer: "bytes" }).set("logo", encodeJson(image, undefined, true));
     const images = member.namespace("images");
     expect(await images.compareAndSet("logo", next, image)).toBe(false);
     expect(await images.compareAndSet("logo", await images.get("logo"), next)).toBe(true);

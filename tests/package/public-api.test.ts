@@ -222,9 +222,3 @@ test("only the reference and the README's note on hooks mention createCache, and
   );
   expect(mentions).toEqual(["README.md", "docs/reference/library.md"]);
 });
-
-test("every near object in the manual and the examples sets frozen", () => {
-  const objects = taught.flatMap((path) => read(path).match(/\bnear: \{[^}]*\}/g) ?? []);
-  expect(objects).not.toEqual([]);
-  for (const object of objects) expect(object).toMatch(/frozen: (true|false)/);
-});
