@@ -25,6 +25,7 @@ export class LimitCounters {
   readonly #counts: LimitCounts;
 
   /** `windowMs` is 0 if it varies between calls. */
+  /** @internal Its scope would pull most internal types into the published declarations. */
   constructor(scope: Scope<unknown>, name: string, windowMs: number) {
     const { host, codec, prefix, namespace } = scope;
     this.namespace = counterNamespaceOf(windowMs, name);

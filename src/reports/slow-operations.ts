@@ -2,7 +2,6 @@
 
 import { atomicBatchCode, Code, type Request } from "../engine/keyspace/operation.ts";
 import { isExistenceCheck } from "../engine/operations/types/entries.ts";
-import { SetFlag } from "../engine/operations/types/strings.ts";
 import { withoutWindow } from "../engine/operations/windows.ts";
 import { clearingDatabaseOf, shownKey } from "../storage/databases.ts";
 import type { Span } from "../storage/span.ts";
@@ -32,14 +31,18 @@ const names: ReadonlyMap<number, string> = new Map<number, string>([
 
 function nameOf(request: Request): string {
   if (isExistenceCheck(request)) return "has";
-  const createsCounter = request.code === Code.set && request.flags === (SetFlag.ifAbsent | SetFlag.dated);
-  return names.get(createsCounter ? Code.add : request.code) ?? "";
+  return names.get(request.code) ?? "";
+}
+
+/** The other parts of an increment create its counter and set its expiry. */
+function nameOfBatch(parts: readonly Request[]): string {
+  const isIncrement = parts[0]?.code === Code.put && parts[1]?.code === Code.add;
+  return isIncrement ? "increment" : [...new Set(parts.map(nameOf))].join("+");
 }
 
 export function slowOperationOf(given: Request, via: Via): SlowOperation {
   const request = withoutWindow(given);
-  const command =
-    request.code === atomicBatchCode ? [...new Set(request.parts.map(nameOf))].join("+") : nameOf(request);
+  const command = request.code === atomicBatchCode ? nameOfBatch(request.parts) : nameOf(request);
   const { key, database = 0 } = slowKeyOf(request.keys[0]);
   return { interface: apis[via], command, database, key };
 }

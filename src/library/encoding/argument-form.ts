@@ -94,7 +94,8 @@ export class ArgumentForms {
     let form = "{";
     for (const name of names) {
       const text = String(name);
-      form += `,${text.length}:${text}${this.#formOf(value[name], showsData)}`;
+      const isData = Object.getOwnPropertyDescriptor(value, name)!.writable !== undefined;
+      form += `,${text.length}${isData ? ":" : "="}${text}${this.#formOf(value[name], showsData)}`;
     }
     return `${form}}`;
   }

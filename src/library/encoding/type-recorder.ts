@@ -118,8 +118,8 @@ export class TypeRecorder {
     }
     if (type === "Buffer" || type === "ArrayBuffer" || views.has(type)) return this.#bytesOf(value, type);
     if (type === "" || hasFields(value)) return this.#instanceOf(value, place);
-    if (type === "Date")
-      return this.#typed(ValueType.date, Number.isNaN(+value) ? null : (value as Date).toISOString());
+    if (types.isDate(value))
+      return this.#typed(ValueType.date, Number.isNaN(+value) ? null : value.toISOString());
     if (type === "URL") return this.#typed(ValueType.url, String(value));
     if (type.startsWith(temporalPrefix)) {
       const detail = temporalDetailOf(value, type.slice(temporalPrefix.length));

@@ -80,7 +80,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
     const isOver = typeof ttl === "number" && ttl <= 0;
     this.isExpired =
       isOver || (ttl !== Infinity && requireDuration(ttl, "ttl", { code: "TTL_INVALID" }) === 0);
-    this.#ttl = ttl;
+    this.#ttl = ttl === Infinity ? 0 : ttl;
   };
 
   readonly tags = (...tags: string[]): void => {

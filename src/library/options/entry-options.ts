@@ -17,7 +17,7 @@ import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import { type CallOptions, callOptionNames } from "./calls.ts";
 
 export interface EntryOptions {
-  /** Time to live. Omitted, 0 or `Infinity` means no expiry. */
+  /** Time to live. Omitted or 0 means no expiry, as does `Infinity` in `defaults`. */
   readonly ttl?: Duration;
   /** Maximum random time added to the ttl, so that entries stored together don't expire together. */
   readonly jitter?: Duration;
@@ -68,7 +68,7 @@ export function putWith(
 
 /** Merges options over defaults. Tags add up, so that a namespace's tag invalidates all its entries. */
 export function overDefaults<T extends EntryOptions>(defaults: T | undefined, options: T | undefined): T {
-  const merged = withDefaults(defaults, options);
+  const merged = withDefaults(defaults?.ttl === Infinity ? { ...defaults, ttl: 0 } : defaults, options);
   const tags = tagsOverDefaults(defaults?.tags, options?.tags);
   return tags === merged.tags ? merged : { ...merged, tags };
 }
@@ -97,7 +97,7 @@ export function putFrom({ ttl = 0, jitter, idle, stale, tags }: EntryOptions, ru
 }
 
 function lifeMsOf(ttl: Duration, jitter: Duration | undefined, runtime: Runtime): number {
-  const ttlMs = ttl === Infinity ? 0 : durationMs(ttl);
+  const ttlMs = durationMs(ttl);
   const jitterMs = jitter === undefined ? 0 : requireDuration(jitter, "jitter");
   if (ttlMs === 0) return 0;
   if (runtime.wallMs() + ttlMs + jitterMs <= expiresAtMsMax) {
