@@ -40,7 +40,7 @@ import { type Memoized, type MemoizeOptions, memoize } from "./memoize.ts";
 import { type NamespaceOptions, namespaceScopeOf } from "./namespaces.ts";
 import { Mark, Weight } from "./node/call-budget.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
-import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
+import { type Condition, putWith, type SetOptions, snapshotOf } from "./options/entry-options.ts";
 import { isFromMap, refuseExtraArguments } from "./options/extra-arguments.ts";
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
 import { checkLoad, type LoadOptions } from "./options/load-options.ts";
@@ -298,7 +298,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
       if (options !== undefined) checkLoad(options, "getOrSet");
       const scope = this.#scope;
       if (options?.forceFresh !== true) return getOrSet(scope, key, factory, options);
-      return forcedInOrder(scope, key, options, () => getOrSet(scope, key, factory, options));
+      const forced = snapshotOf(options);
+      return forcedInOrder(scope, key, forced, () => getOrSet(scope, key, factory, forced));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -480,9 +481,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Counts a call against a fixed window, in one round trip. With `tolerance`, most calls need no round trip. A denied
-   * call isn't counted. Calls share a counter if they have the same key and `name`, or without a name, the same key,
-   * window and `limit`. Counters have their own share of memory, an eighth of `maxMemory`, within which nothing evicts
-   * them. Throws OPTION_INVALID, also if the name is in use with another window.
+   * call isn't counted. Calls share a counter if they have the same key, window and `name`, or without a name, the same
+   * key, window and `limit`. Counters have their own share of memory, an eighth of `maxMemory`, within which nothing
+   * evicts them. Throws OPTION_INVALID, also for a `window` that changes between calls.
    *
    * @example
    * (await cache.rateLimit("alice", { name: "login", limit: 5, window: "15m" })).remaining; // 4

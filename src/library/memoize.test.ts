@@ -213,6 +213,42 @@ test.each(["plain", "bound", "default parameter"])(
   },
 );
 
+test("invalidate removes the result of a call from any iteration, and can be a callback itself", async () => {
+  const cache = await createTestCache({ defaults: { ttl: "1h" } });
+  let role = 0;
+  const find = cache.memoize((id: number) => `${id} ${role}`, { name: "find" });
+  const withOptions = cache.memoize((id: number, _?: unknown) => `${id} ${role}`, { name: "options" });
+  const ids = new Set([7]);
+  for (role = 0; role < 2; role++) {
+    const results = [...Array.from(ids, find), ...ids.keys().map(find), ...[7].map(withOptions)];
+    expect(await Promise.all(results)).toEqual(Array(3).fill(`7 ${role}`));
+    await Promise.all([withOptions.invalidate(7), Reflect.apply(find.invalidate, undefined, [7, 7, ids])]);
+  }
+});
+
+test("arguments that the function doesn't declare still tell its calls apart", async () => {
+  const cache = await createTestCache();
+  let calls = 0;
+  const find = cache.memoize((_id: number) => ++calls, { name: "find", ttl: 1 }) as (
+    ...args: unknown[]
+  ) => unknown;
+  expect([await find(7, "tenant a"), await find(7, "tenant b"), await find(7, "tenant b")]).toEqual([
+    1, 2, 2,
+  ]);
+});
+
+test.each([
+  ["development", "edited"],
+  ["production", "first"],
+])("in %s, a function that is redefined with other code gives the %s result", async (environment, result) => {
+  vi.stubEnv("NODE_ENV", environment);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const cache = await createTestCache();
+  const options = { name: "find", ttl: 1, redefine: true };
+  await cache.memoize(() => "first", options)();
+  expect(await cache.memoize(() => "edited", options)()).toBe(result);
+});
+
 test("a function that reads the index from map gets its own result for each", async () => {
   const cache = await createTestCache();
   const label = cache.memoize((name: string, index: number = -1) => `${index} ${name}`, {
@@ -385,6 +421,7 @@ test("memoize refuses options that would mix up results", async () => {
     undefined,
     {},
     { name: "a" },
+    { name: "a", ttl: 0 },
     { name: "", ttl: 1 },
     { name: "{a}", ttl: 1 },
     { name: "a", ttl: 1, tll: 1 },

@@ -40,8 +40,8 @@ export interface MemoizeOptions<Args extends unknown[]>
   /** Tags for `invalidateTag`, or a function that returns the tags for a call's arguments. */
   readonly tags?: readonly string[] | ((...args: Args) => readonly string[]);
   /**
-   * Lets the process define this `name` again, as it does when a hot reload or Next.js evaluates a module again. All the
-   * definitions share their results. Default: false.
+   * Lets the process define this `name` again, as it does when a hot reload or Next.js evaluates a module again. The
+   * definitions share their results, unless their code differs and `NODE_ENV` isn't "production". Default: false.
    */
   readonly redefine?: boolean;
 }
@@ -85,7 +85,7 @@ export function memoize<Args extends unknown[], T>(
     defaults: { rethrow: true, ...defaults, ...(typeof tags !== "function" && { tags }) },
     ...{ version, classes },
   } as NamespaceOptions<unknown>);
-  if (scope.defaults?.ttl === undefined)
+  if (scope.defaults?.ttl === undefined || options.ttl === 0)
     refuse(
       `memoize needs a ttl for ${described(name)}, such as "10m", or Infinity to keep results even when the code changes`,
     );
@@ -99,6 +99,15 @@ export function memoize<Args extends unknown[], T>(
       await results.clear();
     },
   });
+}
+
+/** Whether the arguments are an element, its index and the array. */
+function isFromMap(args: readonly unknown[]): boolean {
+  if (args.length !== 3) return false;
+  const [element, index, array] = args;
+  return (
+    typeof index === "number" && Array.isArray(array) && index in array && Object.is(array[index], element)
+  );
 }
 
 function refuse(message: string): never {
@@ -117,7 +126,7 @@ function define(host: Host, prefix: string, parts: readonly (object | undefined)
     refuse(
       `another function is already memoized as ${described(prefix.slice(0, -1))}, and the two would return each other's results. ` +
         "Give each its own name, or memoize once and pass what differs, such as the tenant, as an argument. " +
-        "If a hot reload or Next.js evaluates this module again, pass redefine: true",
+        "If a hot reload or Next.js evaluates this module again, and the result depends only on the arguments, pass redefine: true",
     );
   known.set(
     prefix,
@@ -136,6 +145,8 @@ class MemoizedCalls<Args extends unknown[], T> {
   readonly #isUnary: boolean;
   /** The function may be able to tell a last argument of undefined from a missing one. */
   readonly #mayCount: boolean;
+  /** Makes a hot reload of an edited function miss. In production, the bundles of one function differ in their code. */
+  readonly #code: string;
 
   constructor(
     host: Host,
@@ -148,6 +159,7 @@ class MemoizedCalls<Args extends unknown[], T> {
     this.#fn = fn;
     this.#options = options;
     const source = sourceOf(fn);
+    this.#code = options.redefine === true && process.env.NODE_ENV !== "production" ? source : "";
     const readsAll = /\barguments\b|\[native code\]/.test(source);
     this.#mayCount = readsAll || source.includes("...");
     this.#isUnary = !readsAll && fn.length === 1 && /^[\w\s$]*(\([\w\s$]+\)|=>)/.test(source);
@@ -186,7 +198,7 @@ class MemoizedCalls<Args extends unknown[], T> {
   #select(args: Args): unknown {
     const { key, name } = this.#options;
     if (key === undefined) {
-      if (this.#isFromMap(args)) return args.slice(0, args[0] === undefined ? 0 : 1);
+      if (this.#hasAdded(args)) return args.slice(0, args[0] === undefined ? 0 : 1);
       return args.at(-1) === undefined
         ? args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1)
         : args;
@@ -197,13 +209,9 @@ class MemoizedCalls<Args extends unknown[], T> {
     throw new RingcacheError("KEY_MISSING", `the key function of ${described(name)} returned undefined`);
   }
 
-  /** Whether an array's method has added an index and the array, which `invalidate` won't be given. */
-  #isFromMap(args: Args): boolean {
-    if (args.length !== 3 || this.#fn.length > 1) return false;
-    const [element, index, array] = args;
-    return (
-      typeof index === "number" && Array.isArray(array) && index in array && Object.is(array[index], element)
-    );
+  /** Whether an iteration may have added the arguments after the first, which `invalidate` won't be given. */
+  #hasAdded(args: Args): boolean {
+    return args.length > 1 && (this.#isUnary || isFromMap(args));
   }
 
   /** Undefined, after a warning, if the call can't be cached. */
@@ -211,9 +219,9 @@ class MemoizedCalls<Args extends unknown[], T> {
     const forms = this.#forms;
     try {
       if (this.#options.key !== undefined) return `key${forms.of(selected)}`;
-      if (!this.#isFromMap(args)) return forms.of(this.#mayCount ? args : selected);
-      // A function that may read the index and the array shares a result only with calls that have the same ones.
-      return this.#isUnary ? forms.of(selected) : textOf(args) + forms.of(args);
+      if (!this.#hasAdded(args)) return forms.of(this.#mayCount ? args : selected);
+      // The function may read the added arguments, or its caller may pass them only to tell calls apart.
+      return this.#isUnary && isFromMap(args) ? forms.of(selected) : textOf(args) + forms.of(args);
     } catch (error) {
       if (!(error instanceof HiddenState)) throw error;
       this.#reportUncached(`an argument contains ${error.message}, so it can't be told from another`);
@@ -228,7 +236,7 @@ class MemoizedCalls<Args extends unknown[], T> {
     const { options, version } = this.#scope.codec;
     const codec = new ExactCodec({
       ...options,
-      version: digestOf([version.text, form]).slice(0, 22),
+      version: digestOf([version.text, this.#code, form]).slice(0, 22),
     });
     return this.#scopesByForm.set(ownString(form), new Scope(this.#host, { ...this.#scope, codec }));
   }

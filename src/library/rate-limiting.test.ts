@@ -119,26 +119,33 @@ test.each([0, 0.1])(
   },
 );
 
-test("an unnamed limit whose window is the time until midnight is refused, but constant windows aren't", async () => {
+test.each([
+  ["without a name", undefined, 1, () => "alice", 1],
+  ["for different keys", "daily", 1, (i: number) => `user ${i}`, 2],
+  ["in calls that are hours apart", "daily", 10_000, () => "alice", 2],
+])("a window that is the time until midnight is refused %s", async (_, name, step, keyOf, allowed) => {
   const cache = await createTestCache();
   const outcomes: unknown[] = [];
-  for (let i = 0; i < 20; i++) {
-    const call = cache.rateLimit("alice", { limit: 2, window: 40_000 - i });
+  for (let i = 0; i < 8; i++) {
+    const call = cache.rateLimit(keyOf(i), { ...(name && { name }), limit: 2, window: 80_000 - i * step });
     outcomes.push(await call.then(({ allowed }) => allowed).catch(({ code }) => code));
-    for (const window of [2, 1]) await cache.rateLimit("alice", { limit: 3, window });
-    cache.advance(1);
+    cache.advance(step);
   }
-  expect(outcomes).toEqual([true, true, ...Array(18).fill("OPTION_INVALID")]);
+  expect(outcomes).toEqual([...Array(allowed).fill(true), ...Array(8 - allowed).fill("OPTION_INVALID")]);
 });
 
-test("a name gets another window only in another namespace, or once its windows have ended", async () => {
+test("one name can have several constant windows, as better-auth gives its routes", async () => {
   const cache = await createTestCache();
-  const [second, day] = ["1s", "1d"].map((window) => ({ name: "api", limit: 2, window: window as "1s" }));
-  await cache.rateLimit("alice", second!);
-  for (const method of ["rateLimit", "peekRateLimit", "resetRateLimit"] as const)
-    await expect(cache[method]("bob", day!)).rejects.toThrow("give each window its own name");
-  expect((await cache.rateLimit("alice", { ...second!, window: 1 })).remaining).toBe(0);
-  expect((await cache.namespace("tenant").rateLimit("alice", day!)).remaining).toBe(1);
-  cache.advance("1s");
-  expect((await cache.rateLimit("alice", day!)).remaining).toBe(1);
+  for (let i = 0; i < 200; i++) {
+    for (const [key, window] of [
+      ["alice", 60],
+      ["alice", 10],
+      ["alice", 2],
+      ["alice", 1],
+      ["bob", 58],
+    ] as const)
+      await cache.rateLimit(key, { name: "auth", limit: 1_000, window });
+    cache.advance(i % 2 === 0 ? 0.5 : i % 61);
+  }
+  expect((await cache.rateLimit("carol", { name: "auth", limit: 3, window: 10 })).remaining).toBe(2);
 });

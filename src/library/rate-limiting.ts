@@ -11,16 +11,13 @@ import { sumOf } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./options/calls.ts";
 import { putFrom } from "./options/entry-options.ts";
-import { refuseCountdown, requireFixedWindow } from "./rate-limits/fixed-windows.ts";
+import { requireFixedWindow } from "./rate-limits/fixed-windows.ts";
 import { type CountedCall, countedCallOf, type LocalCounter } from "./rate-limits/local-counter.ts";
 import type { Rule } from "./rate-limits/local-window.ts";
 import type { Scope } from "./requests/scope.ts";
 
 export interface RateLimitOptions extends CallOptions {
-  /**
-   * Identifies the limit, such as `"login"`. All calls with one name must have the same `window`. Without a name, calls
-   * share a counter if their `limit` and `window` are equal.
-   */
+  /** Identifies the limit, such as `"login"`. Without it, calls share a counter if their `limit` and `window` are equal. */
   readonly name?: string | undefined;
   /** The number of calls allowed per window. With `Infinity`, calls are only counted. */
   readonly limit: number;
@@ -116,8 +113,7 @@ function limitOf(scope: Scope<unknown>, subject: string, options: RateLimitOptio
   requireTolerance(tolerance);
   requireKey(subject);
   const namespace = counterNamespaceOf(windowMs, name);
-  if (name !== undefined) requireFixedWindow(scope, name, windowMs, method === "rateLimit");
-  else refuseCountdown(scope, limit, windowMs);
+  requireFixedWindow(scope, name ?? limit, windowMs, subject);
   const key = name === undefined ? `${namespace};${limit}:${subject}` : `${namespace}:${subject}`;
   return { key, windowMs, limit, cost, tolerance };
 }
@@ -191,8 +187,8 @@ function localCounterOf(
 }
 
 /**
- * The key prefix of a limit's counters. Includes the window, so that a release that changes it starts new counters.
- * URL-encoding the name removes hash tags, and colons that would let keys collide.
+ * The key prefix of a limit's counters. Includes the window, because a burst limit and a sustained limit often have the
+ * same subject. URL-encoding the name removes hash tags, and colons that would let keys collide.
  */
 export function counterNamespaceOf(windowMs: number, name: string | undefined): string {
   return `rate-limit:${windowMs}${name === undefined ? "" : `/${encodeURIComponent(requireName(name))}`}`;

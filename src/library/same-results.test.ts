@@ -300,3 +300,87 @@ test("dates are stored while fake timers replace their class", async () => {
   await cache.set("dates", [real, new Date(2)]);
   expect(await cache.get("dates")).toEqual([new Date(1), new Date(2)]);
 });
+
+test("a constant of a listed class keeps its identity, and hidden state is refused although its class is listed", async () => {
+  class Day {
+    static readonly monday = new Day();
+    name = "Monday";
+  }
+  const secrets = new WeakMap<object, number>();
+  class Vault {
+    constructor() {
+      secrets.set(this, 1);
+    }
+  }
+  const cache = await createTestCache<unknown[]>({ classes: { Day, Safe, Vault } });
+  await cache.set("days", [Day.monday, new Day()]);
+  expect((await cache.get("days"))!.map((day) => day === Day.monday)).toEqual([true, false]);
+  for (const value of [new Safe(1), new Vault()])
+    await expect(cache.set("hidden", [value])).rejects.toThrow("whose fields don't show its state");
+});
+
+test("a refresh that can't be stored removes the stale value", async () => {
+  const cache = await createTestCache({ defaults: { ttl: 1, stale: "1h", revalidate: "background" } });
+  await cache.getOrSet("discount", () => null);
+  cache.advance(2);
+  await expect.poll(() => cache.getOrSet("discount", () => new Decimal(5))).toEqual(new Decimal(5));
+});
+
+test("callers don't wait for a load whose last result couldn't be shared", async () => {
+  const cache = await createTestCache();
+  await cache.getOrSet("box", () => new Box(0));
+  const allStarted = Promise.withResolvers<void>();
+  let started = 0;
+  const factory = async () => {
+    if (++started === 3) allStarted.resolve();
+    return await allStarted.promise.then(() => "plain");
+  };
+  await Promise.all([1, 2, 3].map(() => cache.getOrSet("box", factory)));
+  await cache.delete("box");
+  await Promise.all([1, 2, 3].map(() => cache.getOrSet("box", factory)));
+  expect(started).toBe(4);
+});
+
+test("the caller can reuse its options as soon as a call has returned", async () => {
+  const cache = await createTestCache();
+  const options = { tags: ["first"] };
+  const forced = { ...options, forceFresh: true };
+  const keys = Array.from({ length: 3_000 }, (_, i) => `${i}`);
+  const calls = [
+    cache.getOrSet("loaded", () => 1, options),
+    cache.update("forced", () => 1, options),
+    cache.getOrSet("forced", () => 1, forced),
+    cache.getOrSetMany(["many"], () => [["many", 1]], options),
+    cache.setMany(
+      keys.map((key) => [key, 1]),
+      options,
+    ),
+  ];
+  options.tags[0] = "second";
+  await Promise.all(calls);
+  await cache.invalidateTag("first");
+  expect(await Array.fromAsync(cache.keys())).toEqual([]);
+});
+
+test("the caller can reuse the keys and values of a batch as soon as the call has returned", async () => {
+  const cache = await createTestCache<{ n: number }>();
+  const rows = Array.from({ length: 10_000 }, (_, i) => [`${i}`, { n: 1 }] as [string, { n: number }]);
+  const keys = rows.map(([key]) => key);
+  const storing = cache.setMany(rows);
+  for (const [, row] of rows) row.n = 2;
+  await storing;
+  expect(new Set((await cache.getMany(keys)).values().map(({ n }) => n))).toEqual(new Set([1]));
+  const deleting = cache.deleteMany(keys);
+  keys.length = 0;
+  await deleting;
+  expect(await Array.fromAsync(cache.keys())).toEqual([]);
+});
+
+test("a counter that a load has seeded continues under another version", async () => {
+  const cache = await createTestCache();
+  const [a, b] = ["a", "b"].map((version) => cache.namespace("posts", { version }));
+  await a!.getOrSet("views", () => 100);
+  expect([await a!.increment("views"), await b!.increment("views"), await a!.get("views")]).toEqual([
+    101, 102, 102,
+  ]);
+});

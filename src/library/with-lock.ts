@@ -4,6 +4,7 @@ import { RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
 import { type Duration, requireDuration } from "../config/durations.ts";
 import { described, requireFunction, requireOptions } from "../config/options.ts";
+import { followChildren } from "./lifecycle/child-processes.ts";
 import type { LockCall } from "./lifecycle/process-locks.ts";
 import { type Lease, type LockOptions, lock, lockOptionNames } from "./locks.ts";
 import type { NodeHandle } from "./node/node-handle.ts";
@@ -46,6 +47,7 @@ export async function withLock<T>(
     if (lease === undefined)
       throw new RingcacheError("LOCK_HELD", `the lock ${described(name)} is held by another caller`);
     const renewer = new LockRenewer(lease, name, requireDuration(ttl, "ttl"), host.handle);
+    call.hasChild = followChildren();
     call.stop = () => renewer.stop();
     if (host.isClosing) void renewer.stop();
     const signal = outer === undefined ? renewer.signal : AbortSignal.any([renewer.signal, outer]);
@@ -115,7 +117,7 @@ class LockRenewer {
   }
 
   stop(): Promise<void> {
-    this.#lose("can't be renewed, because its cache is closing");
+    if (!this.#isReleased) this.#lose("can't be renewed, because its cache is closing");
     return this.#ended.promise;
   }
 

@@ -88,6 +88,24 @@ test.each(["SIGTERM", "SIGINT", "SIGHUP"] as const)(
   },
 );
 
+test("SIGTERM keeps the lock of work that continues in a child process, and releases a later one", async () => {
+  const [one, peer] = await twoProcesses();
+  const pid = await one.run<number>(`
+    const { spawn } = process.getBuiltinModule("node:child_process");
+    const hold = (name, start) => new Promise((started) => {
+      cache.withLock(name, () => new Promise(() => started(start())), { ttl: "25h" });
+    });
+    const pid = await hold("backup", () => spawn("sleep", ["600"], { stdio: "ignore" }).pid);
+    await hold("later", () => {});
+    return pid;`);
+  onTestFinished(() => void process.kill(pid));
+  one.signal("SIGTERM");
+  await one.exited;
+  const take = (name: string) =>
+    peer.run(`return cache.withLock("${name}", () => "free").catch(({ code }) => code)`);
+  expect([await take("backup"), await take("later")]).toEqual(["LOCK_HELD", "free"]);
+});
+
 test("SIGTERM releases a lock that a waiter of the same process has taken since the signal", async () => {
   const [one, peer] = await twoProcesses();
   await one.run(`

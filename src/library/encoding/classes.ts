@@ -11,6 +11,8 @@ export class ListedClass {
   readonly name: string;
   readonly prototype: object;
   readonly isTransparent: boolean;
+  /** The names of the static fields that hold an instance. Code compares such constants by identity. */
+  readonly constants: Map<object, string> = new Map();
   readonly #type: new (
     text: string,
   ) => Fields;
@@ -21,6 +23,8 @@ export class ListedClass {
     this.prototype = prototype;
     this.isTransparent = isTransparent(prototype);
     this.#type = type as never;
+    for (const [field, { value }] of Object.entries(Object.getOwnPropertyDescriptors(type)))
+      if (value && Object.getPrototypeOf(value) === prototype) this.constants.set(value, field);
   }
 
   /** The text of a value object such as a decimal, if the constructor makes an equal instance from it. */
@@ -33,6 +37,11 @@ export class ListedClass {
     } catch {
       return undefined;
     }
+  }
+
+  /** Undefined if this process's class lacks the constant. */
+  constantNamed(field: string): object | undefined {
+    return this.constants.entries().find(([, name]) => name === field)?.[0];
   }
 
   fromText(text: string): Fields {
@@ -64,6 +73,10 @@ export class Classes {
 
   of(value: object): ListedClass | undefined {
     return this.#byPrototype.get(Object.getPrototypeOf(value));
+  }
+
+  has(name: string): boolean {
+    return this.#byName.has(name);
   }
 
   /** Throws VALUE_UNDECODABLE. */

@@ -4,7 +4,7 @@ import { described } from "../../config/options.ts";
 import { bare, builtInOf, classNameOf, isIrregular, isTransparent } from "./built-ins.ts";
 import type { Classes } from "./classes.ts";
 import { TypeListWriter, textOfLists, ValueType } from "./type-list.ts";
-import { temporalDetailOf, views } from "./type-restorer.ts";
+import { constantMark, temporalDetailOf, views } from "./type-restorer.ts";
 import { requireValueSize } from "./value-size.ts";
 
 type Fields = Record<string, unknown>;
@@ -144,13 +144,14 @@ export class TypeRecorder {
 
   #instanceOf(value: object, place: Place): unknown {
     const listed = this.#classes.of(value);
-    if (listed === undefined) refuseInstance(value, place);
+    if (listed === undefined || !listed.isTransparent || !hasFields(value))
+      refuseInstance(value, place, this.#classes);
+    const constant = listed.constants.get(value);
+    const detail = constant === undefined ? listed.name : listed.name + constantMark + constant;
     const text = listed.textOf(value);
-    if (text !== undefined) return this.#typed(ValueType.instance, text, listed.name);
-    if (!listed.isTransparent)
-      refuse(place, `an instance of ${listed.name}, which has private members or extends a built-in class`);
+    if (text !== undefined) return this.#typed(ValueType.instance, text, detail);
     // A reader that skipped the type would expose the fields that `toJSON` hides.
-    this.#list(ValueType.instance, listed.name, !("toJSON" in value));
+    this.#list(ValueType.instance, detail, !("toJSON" in value));
     const json = this.#fieldsOf(value as Fields, place);
     return json === value ? { ...json } : json;
   }
@@ -233,15 +234,24 @@ function nonFiniteTypeOf(value: number): ValueType {
   return value > 0 ? ValueType.infinity : ValueType.negativeInfinity;
 }
 
-function refuseInstance(value: object, place: Place): never {
+function refuseInstance(value: object, place: Place, classes: Classes): never {
   if (typeof (value as Fields).then === "function") refuse(place, "a promise, which needs await");
   const name = classNameOf(value);
   if (Array.isArray(value)) refuse(place, `an instance of ${name}: copy it with [...rows]`);
   if (builtInOf(value) !== "")
     refuse(place, `${described(value)}${hasFields(value) ? " with fields of its own" : ""}`);
-  const isListable = /^\S+$/.test(name) && ("toJSON" in value || isTransparent(Object.getPrototypeOf(value)));
-  const cure = isListable ? `add the option classes: { ${name} }, or ` : "";
-  refuse(place, `an instance of ${name}: ${cure}convert it to plain data`);
+  const converter = ["toObject", "toJSON"].find((method) => method in value);
+  const convert = `convert it to plain data${converter === undefined ? "" : `, as with ${converter}()`}`;
+  if (!isTransparent(Object.getPrototypeOf(value)) || !hasFields(value))
+    refuse(place, `an instance of ${name}, whose fields don't show its state: ${convert}`);
+  if (classes.has(name))
+    refuse(place, `an instance of another ${name} than the listed one: list this class, or ${convert}`);
+  // The documents of Mongoose and the models of Sequelize lead to their library's whole state.
+  const isListable = /^\S+$/.test(name) && !("$__" in value || "dataValues" in value);
+  refuse(
+    place,
+    `an instance of ${name}: ${isListable ? `add the option classes: { ${name} }, or ` : ""}${convert}`,
+  );
 }
 
 function refuse(place: Place, what: string): never {

@@ -5,6 +5,9 @@ import { listsIn, type TypeListReader, ValueType } from "./type-list.ts";
 
 type Fields = Record<string, unknown>;
 
+/** The detail of an instance is the name of its class. For a constant, this mark and the name of its static field follow. */
+export const constantMark = "\0";
+
 export const views: ReadonlyMap<string, new (buffer: ArrayBuffer) => object> = new Map(
   [
     ...[Uint8Array, Uint8ClampedArray, Uint16Array, Uint32Array, BigUint64Array, DataView],
@@ -42,7 +45,10 @@ export class TypeRestorer {
     this.#orderLists();
     if (typeof json === "object" && type !== ValueType.bytes) this.#restoreParts(json);
     if (type !== ValueType.instance) return restored(json, type, detail);
-    const listed = this.#classes.named(detail);
+    const [name, field] = detail.split(constantMark);
+    const listed = this.#classes.named(name!);
+    const constant = field === undefined ? undefined : listed.constantNamed(field);
+    if (constant !== undefined) return constant;
     return typeof json === "string" ? listed.fromText(json) : Object.setPrototypeOf(json, listed.prototype);
   }
 

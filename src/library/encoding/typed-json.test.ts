@@ -61,11 +61,13 @@ test("format 1 of the type list", () => {
 });
 
 test("format 2 of the type lists", () => {
-  class A {}
+  class A {
+    id = 1;
+  }
   const value = [new URL("a:b"), 1n, new A(), Object.create(null), new A(), Temporal.PlainTime.from("10:00")];
   expect(bitsOf(stringifyTyped(value, new Classes({ A })))).toMatchInlineSnapshot(`
-    "["a:b","1",{},{},{},"10:00:00"]011010
-    0100001010010000110110100000001000010100010111000110111000110001000010100000001010001000000110110100000011000100000001101010000000110111100000010101010000001101010000000110111000000011001101011001110001"
+    "["a:b","1",{"id":1},{},{"id":1},"10:00:00"]011010
+    01000010100100001101101000000010000100100001011100011011010000110001000010100000001010001000000110110100000011000100000001101010000000110111100000010101010000001101010000000110111000000011001101011001110001"
   `);
 });
 
@@ -105,7 +107,7 @@ test.each<[string, unknown]>([
   ["a RegExp", /a/],
   ["Error", new Error("a")],
   ["a WeakMap", new WeakMap()],
-  ["an instance of Response: convert it", new Response("a")],
+  ["an instance of Response, whose fields don't show", new Response("a")],
   ["an instance of Map Iterator", new Map().values()],
   ["circular", circular],
 ])("%s is refused at any depth", (message, value) => {

@@ -8,6 +8,8 @@ export interface LockCall {
   stop?: () => Promise<void>;
   /** Sends the release synchronously. Only for an exit, after which the work can't continue. */
   abandon?: () => void;
+  /** Whether the work may have started a child process that is still running. Absent until the lock is held. */
+  hasChild?: () => boolean;
 }
 
 /** How long a closing cache waits for aborted work. Work that ignores its signal keeps its lock. */
@@ -56,7 +58,7 @@ export class ProcessLocks {
   }
 
   abandonAll(): void {
-    for (const call of this.calls) call.abandon?.();
+    for (const call of this.calls) if (call.hasChild?.() !== true) call.abandon?.();
     this.calls.clear();
   }
 }

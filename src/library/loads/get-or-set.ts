@@ -3,6 +3,7 @@ import { keptAlive } from "../../base/runtime.ts";
 import { Detail } from "../near/near-entry.ts";
 import { Weight } from "../node/call-budget.ts";
 import { unlessAborted } from "../options/calls.ts";
+import { snapshotOf } from "../options/entry-options.ts";
 import type { LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type Read, read } from "../requests/reading.ts";
 import { enclosingFactories } from "../requests/running-factories.ts";
@@ -21,17 +22,18 @@ export function getOrSet<V>(
   scope: Scope<V>,
   key: string,
   factory: Factory<V>,
-  options: LoadOptions = noOptions,
+  given: LoadOptions = noOptions,
   onWait?: () => void,
 ): Promise<V | undefined> {
   const { runtime, handle } = scope.host;
   const { calls } = handle;
   const isFull = calls.isFull();
-  const { forceFresh, signal } = options;
-  const first = new FirstRead(scope, options);
+  const { forceFresh, signal } = given;
+  const first = new FirstRead(scope, given);
   const found = forceFresh === true || signal?.aborted ? undefined : tryHit(scope, key, first, isFull);
   if (found !== undefined && !(found instanceof Promise)) return Promise.resolve(countHit(scope, found));
   onWait?.();
+  const options = snapshotOf(given);
   if (isFull) return bypass(scope, key, factory, options);
   const askedAtMs = runtime.monotonicMs();
   if (!(found instanceof Promise))

@@ -272,6 +272,9 @@ export class KeyLoad<V> {
     const found = this.#usableIn(loaded);
     if (status === Status.full) return { value: await this.#loadLocally("too many loads are in progress") };
     if (status !== Status.granted && status !== Status.others) return "again";
+    const { scope, name } = this.#task;
+    if (status === Status.others && found === undefined && this.#loads.unencodable.has(scope.prefix + name))
+      return "unshared";
     const loading = status === Status.granted ? this.#own.runShared(token, loaded.found) : undefined;
     if (found !== undefined && (!found.isStale || revalidate === "background" || token.id === 0))
       return { value: await this.#useCached(found) };

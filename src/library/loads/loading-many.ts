@@ -6,6 +6,7 @@ import { described, requireFunction, requireIterable } from "../../config/option
 import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { Weight } from "../node/call-budget.ts";
+import { snapshotOf } from "../options/entry-options.ts";
 import { checkLoad, type LoadOptions, loadRulesOf } from "../options/load-options.ts";
 import { inChunks } from "../requests/chunks.ts";
 import { readMany, shortListKeysMax } from "../requests/many.ts";
@@ -160,8 +161,9 @@ export function getOrSetMany<V>(
   scope: Scope<V>,
   keys: Iterable<string>,
   factory: ManyFactory<V>,
-  options: LoadOptions,
+  given: LoadOptions,
 ): Promise<Results<V>> {
+  const options = snapshotOf(given);
   const { handle, runtime } = scope.host;
   const isFull = handle.calls.isFull();
   const isList = Array.isArray(keys) || keys instanceof Set;

@@ -1,6 +1,7 @@
 /** One caller's runs of its factory: with the owner's token, which stores and shares the result, or without the cluster. */
 
 import { messageOf, type RingcacheError } from "../../base/errors.ts";
+import { ownString } from "../../base/own-string.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { satisfies, withoutSchemaTag } from "../../engine/keyspace/reserved-tags.ts";
 import { type Found, isNegative, putOf } from "../../engine/operations/types/entries.ts";
@@ -9,6 +10,7 @@ import type { Encoded } from "../encoding/codec.ts";
 import { tagNamesOf } from "../encoding/schema-version.ts";
 import { callErrorHandler, type ErrorContext } from "../options/hidden-errors.ts";
 import type { LoadRules } from "../options/load-options.ts";
+import { isUnavailable } from "../requests/circuit-breaker.ts";
 import { runFactory } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
 import { type Factory, FactoryCall } from "./factory-call.ts";
@@ -129,14 +131,17 @@ export class OwnLoad<V> {
     }
     this.result = { value };
     this.isOldValueHandled = call.isSkipped && !call.discardsStale;
+    let isRefused = false;
     const stored = await this.#store(call, token, value, previous).catch(async (error: unknown) => {
+      isRefused = !isUnavailable(error);
       // The caller still gets its value.
       this.#reportUnstored(error);
       this.reportError(error, "store");
       await this.#loads.abandon(key, token, { outcome: "refused", message: messageOf(error) }).catch(ignored);
       return undefined;
     });
-    const endsPrevious = value === undefined || call.isExpired || call.discardsStale;
+    // If the result can't be stored, no refresh will replace the previous value.
+    const endsPrevious = isRefused || value === undefined || call.isExpired || call.discardsStale;
     if (previous !== undefined && !this.isOldValueHandled && endsPrevious)
       await this.#loads.removeIfUnchanged(key, previous).catch(ignored);
     if (value === undefined) return { kind: "nothing", version, ...limit() };
@@ -258,8 +263,11 @@ export class OwnLoad<V> {
     const { name, scope } = this.#task;
     try {
       call.encoded = scope.codec.encode(value);
+      this.#loads.unencodable.delete(scope.prefix + name);
       return scope.codec.decodeRetained(call.encoded.bytes, name);
     } catch {
+      if (name.length <= rememberedKeyLengthMax)
+        this.#loads.unencodable.set(ownString(scope.prefix + name), true);
       return value;
     }
   }
@@ -272,6 +280,7 @@ export class OwnLoad<V> {
   }
 }
 
+const rememberedKeyLengthMax = 1_024;
 const noValue: Encoded = { bytes: Buffer.alloc(0), flags: 0, plainBytes: 0 };
 
 function loadedEntryOf({ bytes, flags, plainBytes }: Encoded, basis: Basis, tags: readonly Buffer[]): Found {

@@ -4,6 +4,7 @@
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
+import { RecentMap } from "../../base/recent-map.ts";
 import { microtask } from "../../base/runtime.ts";
 import { nameOf } from "../../engine/keyspace/key-name.ts";
 import type { OperationOf } from "../../engine/keyspace/operation.ts";
@@ -57,6 +58,8 @@ export class SharedLoads {
   /** The loads that this process runs without the cluster and, below, its requests to take over. By {@link loadNameOf}. */
   readonly localLoads: StartedWork<LoadOutcome> = new StartedWork();
   readonly takeovers: StartedWork<Loaded> = new StartedWork();
+  /** The full keys whose last result couldn't be encoded. Their callers don't wait for a load that they can't share. */
+  readonly unencodable: RecentMap<true> = new RecentMap(1_024);
   readonly #host: Host;
   /** The loads that this process runs with a token, and their timeouts. */
   readonly #ownLoads = new Map<string, { readonly outcome: Promise<LoadOutcome>; readonly lifeMs: number }>();

@@ -9,7 +9,7 @@ import {
   durationOf,
   requireDuration,
 } from "../../config/durations.ts";
-import { described, requireOptions, withDefaults } from "../../config/options.ts";
+import { described, isPlainObject, requireOptions, withDefaults } from "../../config/options.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
 import { expiresAtMsMax } from "../../engine/keyspace/limits.ts";
 import type { Found, Put } from "../../engine/operations/types/entries.ts";
@@ -64,6 +64,12 @@ export function putWith(
   if (options !== undefined) requireOptions(options, setOptionNamesOf(method), method, "{ ttl: 60 }");
   if (defaults !== undefined) return putFrom(overDefaults<EntryOptions>(defaults, options), runtime);
   return options === undefined ? none : putFrom(options, runtime);
+}
+
+/** The options of a call that reads them later, when the caller may have reused the object or its tags. */
+export function snapshotOf<T extends EntryOptions | undefined>(options: T): T {
+  if (!isPlainObject(options)) return options;
+  return Array.isArray(options.tags) ? { ...options, tags: [...options.tags] } : { ...options };
 }
 
 /** Merges options over defaults. Tags add up, so that a namespace's tag invalidates all its entries. */

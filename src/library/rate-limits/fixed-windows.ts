@@ -1,15 +1,17 @@
-/** A counter's key includes its window, so a window that differs between calls would give each call a new counter. */
+/**
+ * A counter's key includes its window, so a window that differs between calls would give each call a new counter. One name
+ * may have several constant windows, so this refuses only those that look computed, such as the time until midnight.
+ */
 import { RingcacheError } from "../../base/errors.ts";
 import { RecentMap } from "../../base/recent-map.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { described } from "../../config/options.ts";
 
-interface NamedWindow {
+interface SeenWindow {
   readonly windowMs: number;
-  /** When the last window that this process may have started ends, on the wall clock. */
-  endsAtMs: number;
-  /** How many windows in a row have been shorter than the one before, but have ended at the same time. */
-  readonly countdowns?: number;
+  /** When the first window of this length ends, on the wall clock. */
+  readonly endsAtMs: number;
+  /** The key of the last call. */
+  subject: string;
 }
 
 interface LimitScope {
@@ -17,44 +19,42 @@ interface LimitScope {
   readonly prefix: string;
 }
 
+const limitsKept = 512;
+const windowsKept = 8;
+const subjectLengthMax = 256;
+/** No key has two limits whose windows are this close. */
+const closeRatio = 1.1;
 const sameEndMs = 1_000;
-const advice = 'For a limit that ends at midnight, use a window of "1d" and put the date in the key';
-const namesMin = 4_096;
-const windowsByHost = new WeakMap<object, RecentMap<NamedWindow>>();
+const windowsByHost = new WeakMap<object, RecentMap<SeenWindow[]>>();
 
-/** Throws OPTION_INVALID if this process may have an open window of another length under the name. */
+/** `limit` is the limit's name, or else its number of calls. Throws OPTION_INVALID. */
 export function requireFixedWindow(
   { host, prefix }: LimitScope,
-  name: string,
+  limit: string | number,
   windowMs: number,
-  isCounted: boolean,
+  key: string,
 ): void {
-  const windows = windowsByHost.getOrInsertComputed(host, () => new RecentMap(namesMin));
-  const id = prefix === "" ? name : `${prefix}\0${name}`;
-  const known = windows.get(id);
+  const limits = windowsByHost.getOrInsertComputed(host, () => new RecentMap(limitsKept));
+  const id = prefix === "" && typeof limit === "string" ? limit : `${prefix}\0${typeof limit}\0${limit}`;
+  const seen = limits.get(id) ?? limits.set(id, []);
+  const subject = key.length <= subjectLengthMax ? key : "";
+  const known = seen.find((one) => one.windowMs === windowMs);
+  if (known !== undefined) {
+    known.subject = subject;
+    return;
+  }
   const nowMs = host.runtime.wallMs();
-  if (known?.windowMs === windowMs) {
-    if (isCounted) known.endsAtMs = nowMs + windowMs;
-  } else if (known !== undefined && nowMs < known.endsAtMs) {
+  const open = seen.filter(({ endsAtMs }) => nowMs < endsAtMs);
+  const isClose = (one: SeenWindow): boolean =>
+    one.subject === subject && Math.max(one.windowMs / windowMs, windowMs / one.windowMs) < closeRatio;
+  // Two constant windows can end together by chance, but not three.
+  const endingTogether = open.filter(
+    (one) => one.windowMs > windowMs && Math.abs(one.endsAtMs - nowMs - windowMs) <= sameEndMs,
+  );
+  if (open.some(isClose) || endingTogether.length > 1)
     throw new RingcacheError(
       "OPTION_INVALID",
-      `the rate limit ${described(name)} has a window of ${known.windowMs} ms, not ${windowMs} ms: give each window its own name. ${advice}`,
+      `the window of a rate limit must be constant, but it has changed from ${open.at(-1)!.windowMs} ms to ${windowMs} ms. For a limit that ends at midnight, use a window of "1d" and put the date in the key`,
     );
-  } else if (isCounted) windows.set(id, { windowMs, endsAtMs: nowMs + windowMs });
-}
-
-/** Limits without a name may have any windows, but not the time until a fixed moment. Throws OPTION_INVALID. */
-export function refuseCountdown({ host, prefix }: LimitScope, limit: number, windowMs: number): void {
-  const windows = windowsByHost.getOrInsertComputed(host, () => new RecentMap(namesMin));
-  const id = `${prefix}\0\0${limit}`;
-  const known = windows.get(id);
-  if (known?.windowMs === windowMs) return;
-  const endsAtMs = host.runtime.wallMs() + windowMs;
-  const isShorter = known !== undefined && windowMs < known.windowMs;
-  const countdowns =
-    isShorter && Math.abs(endsAtMs - known.endsAtMs) <= sameEndMs ? (known.countdowns ?? 0) + 1 : 0;
-  // Two constant windows can end together by chance.
-  if (countdowns > 1)
-    throw new RingcacheError("OPTION_INVALID", `the window of a rate limit must be constant. ${advice}`);
-  windows.set(id, { windowMs, endsAtMs, countdowns });
+  limits.set(id, [...open.slice(1 - windowsKept), { windowMs, endsAtMs: nowMs + windowMs, subject }]);
 }

@@ -148,7 +148,7 @@ test("a report neither creates a counter nor adds to a later window", async () =
 test("unreported calls are sent after a minute, unless their window has ended, and no timer outlasts the windows", async () => {
   const one = new Process();
   await one.allowed(10);
-  await one.allowed(10, { name: "short", window: "1m" });
+  await one.allowed(10, { window: "1m" });
   await advance(59_000);
   expect(one.requests).toBe(2);
   await advance(1_000);

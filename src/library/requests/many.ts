@@ -7,7 +7,7 @@ import type { Put } from "../../engine/operations/types/entries.ts";
 import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { type CallOptions, checkCall, isOne } from "../options/calls.ts";
-import type { SetOptions } from "../options/entry-options.ts";
+import { type SetOptions, snapshotOf } from "../options/entry-options.ts";
 import { pairOf } from "../options/extra-arguments.ts";
 import { BulkCall } from "./bulk-call.ts";
 import { inChunks } from "./chunks.ts";
@@ -18,6 +18,8 @@ import { type Scope, writeOperationOf } from "./scope.ts";
 /** The limits on what a call has in flight. A chunk ends with the key that reaches one. */
 const chunkKeysMax = 2_048;
 const chunkBytesMax = 8 * 1024 * 1024;
+/** The memory of an encoded entry beyond its bytes. */
+const writeBytes = 300;
 /** A longer list may be a scan, whose values would cost more to keep in the near cache than to read. */
 export const shortListKeysMax = 32;
 
@@ -104,13 +106,13 @@ export async function readMany<V, N = never>(
 export async function setMany<V>(
   scope: Scope<V>,
   entries: Iterable<readonly [string, V]>,
-  options: (SetOptions & PerEntry) | undefined,
+  given: (SetOptions & PerEntry) | undefined,
 ): Promise<Results<true>> {
   requireIterable(entries, "setMany", '[["user:1", value]]');
-  scope.put(options, "setMany");
+  scope.put(given, "setMany");
+  const options = snapshotOf(given);
   const all = Array.from(entries, pairOf);
   const results = new Results<true>();
-  // A value is encoded only when its chunk is due, which bounds the bytes in flight.
   const writes = function* (): Generator<Write> {
     for (const [i, [name, value]] of all.entries()) {
       try {
@@ -130,7 +132,7 @@ export async function setMany<V>(
     shareOf: ({ key, encoded }: Write) => shareOf(key.length + encoded.bytes.length),
   };
   const bulk = new BulkCall(scope, options);
-  await inChunks(writes(), chunking, (part) => {
+  await inChunks(readAhead(writes()), chunking, (part) => {
     const chunk = new KeyChunk<true>(bulk);
     for (const { name, key, encoded, put } of part) {
       chunk.add(name, () => {
@@ -145,6 +147,19 @@ export async function setMany<V>(
     return chunk.end(results);
   });
   return requireComplete(results, "setMany", true);
+}
+
+/** Encodes at once as many values as a chunk has bytes, before the caller can change them. The rest would take too much memory. */
+function* readAhead(writes: Generator<Write>): Generator<Write> {
+  const early: Write[] = [];
+  for (let sizeBytes = 0; sizeBytes < chunkBytesMax;) {
+    const { done, value } = writes.next();
+    if (done) break;
+    early.push(value);
+    sizeBytes += writeBytes + value.key.length + value.encoded.bytes.length;
+  }
+  for (early.reverse(); early.length > 0;) yield early.pop()!;
+  yield* writes;
 }
 
 /** See `Cache.deleteMany`. */
@@ -163,7 +178,7 @@ export async function deleteMany(
   };
   await scope.host.removing(call, (removal) => {
     const bulk = new BulkCall(scope, call, { removal });
-    return inChunks(keys, chunking, (part) => {
+    return inChunks([...keys], chunking, (part) => {
       const chunk = new KeyChunk<boolean>(bulk);
       for (const key of part) chunk.add(key, () => chunk.queue(scope.deletion(key), isOne));
       return chunk.end(results);

@@ -18,7 +18,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { sleep } from "../../base/runtime.ts";
 import { requireFunction } from "../../config/options.ts";
 import { throwIfAborted, timeoutMsOf } from "../options/calls.ts";
-import type { SetOptions } from "../options/entry-options.ts";
+import { type SetOptions, snapshotOf } from "../options/entry-options.ts";
 import type { Start } from "../requests/call-order.ts";
 import { recordRead } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
@@ -68,13 +68,14 @@ export class Updates<V> {
   update(
     name: string,
     next: Next<V>,
-    options: SetOptions | undefined,
+    given: SetOptions | undefined,
     leftMs?: number,
   ): Promise<V | undefined> {
     try {
       requireFunction(next, "the second argument of update");
       const key = this.#scope.key(name);
-      const put = this.#scope.put(options, "update");
+      const put = this.#scope.put(given, "update");
+      const options = snapshotOf(given);
       if (options?.timeout !== undefined) timeoutMsOf(options.timeout);
       recordRead();
       const start: Start<V | undefined> = (rest, onTags) => {

@@ -316,13 +316,17 @@ function counterTagsOf(tags: readonly Buffer[]): readonly Buffer[] {
   return own.length < tagsMax ? [counterTag, ...own] : tags;
 }
 
-/** Makes a number that `set` has stored a counter of all versions. `tags` are the caller's. */
+/** Makes a number that `set` or a load has stored a counter of all versions. `tags` are the caller's. */
 function shareCounter(keyspace: Keyspace, key: Key, entry: Entry, tags: readonly Span[]): void {
-  if (hasCounterTag(entry) || entry.extension.isLoaded || !isValue(entry) || entry.isOpaque) return;
+  if (hasCounterTag(entry) || !isValue(entry) || entry.isOpaque) return;
   // A Redis client's key stays one, unless the caller couldn't read it.
   if (entry.extensionBytes === 0 && schemaTagOf(tags) === undefined) return;
   if (entry.storedBytes > integerBytesMax || integerOf(entry.stored) === undefined) return;
-  keyspace.setFlagged(key, entry.flagged(entry.stored, { tags: counterTagsOf(entry.tags) }), entry.endsAtMs);
+  keyspace.setFlagged(
+    key,
+    entry.flagged(entry.stored, { tags: counterTagsOf(entry.tags), isLoaded: false }),
+    entry.endsAtMs,
+  );
 }
 
 function storedFlags(given: number, putFlags: number): number {
