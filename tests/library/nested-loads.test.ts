@@ -2,6 +2,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { temporaryFolder } from "../releases/compatibility/stored-cluster.ts";
 import { NodeProcess } from "../support/processes/node-process.ts";
+import { redisPort } from "../support/redis/subject.ts";
 import { SharedProcess } from "../support/shared-process.ts";
 
 const removals = [
@@ -9,7 +10,7 @@ const removals = [
   { rounds: 15, call: "cache.clear()" },
   { rounds: 15, call: "cache.deleteMany([...pages, row])" },
   { rounds: 15, call: "redis.del(...pages, row)" },
-  { rounds: 15, call: "redis.flushdb()" },
+  { rounds: 15, call: "serverRedis.flushdb()" },
   { rounds: 15, call: 'post("/invalidate", { tag: "product" })' },
 ];
 
@@ -28,7 +29,11 @@ test("no page keeps an old row after the call that removed both, although a proc
     globalThis.changeRow = () => (fs.appendFileSync(file, "x"), fs.statSync(file).size);
     globalThis.pages = Array.from({ length: 20 }, (_, i) => "page:" + i);
     globalThis.readPage = (page) => cache.getOrSet(page, loadRow, options);`);
-  const server = new NodeProcess({ node: "http", nats: `${home}/store`, args: ["--role", "client"] });
+  const server = new NodeProcess({
+    node: "http",
+    nats: `${home}/store`,
+    args: ["--role", "client", "--redis", "127.0.0.1:0"],
+  });
   onTestFinished(async () => {
     server.signal("SIGKILL");
     await server.exited;
@@ -40,6 +45,7 @@ test("no page keeps an old row after the call that removed both, although a proc
     }).then((response) => response.json());
     const { Redis } = process.getBuiltinModule("node:module").createRequire(process.argv[1])("ioredis");
     globalThis.redis = new Redis(await cache.redisUrl());
+    globalThis.serverRedis = new Redis(${redisPort(server)}, "127.0.0.1");
     changeRow();`);
 
   for (const { rounds, call } of removals) {

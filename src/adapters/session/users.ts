@@ -13,12 +13,15 @@ import { RingcacheError } from "../../base/errors.ts";
 import { described } from "../../config/options.ts";
 import type { Cache } from "../../library/cache.ts";
 import { digestOf } from "../../library/encoding/argument-digest.ts";
+import type { CallOptions } from "../../library/options/calls.ts";
 import type { SessionBackend } from "../../library/session-backend.ts";
 import type { SessionData } from "./data.ts";
 
 /** Browsers keep no cookie for longer (RFC 6265bis). */
 const logoutTtlMs = 400 * 24 * 3_600_000;
 const logoutOptions = { ttl: `${logoutTtlMs}ms` } as const;
+/** Keeps the deadlines of a logout's steps from adding up in an outage. */
+const afterFailure = { timeout: "400ms" } as const;
 /** Allows for a step of a clock when the time of a logout is derived from its record's expiry. */
 const clockErrorMsMax = 60_000;
 
@@ -81,26 +84,26 @@ export class SessionUsers {
     const current = this.current.getStore();
     const own = current?.tag === tag ? current : undefined;
     if (own !== undefined) await this.leave(own);
-    try {
-      await this.logouts.invalidateTag(tag);
-    } finally {
-      // The record protects the sessions of the available partitions even if the others have failed the call.
-      await this.#record(tag, own).finally(() => this.logouts.invalidateTag(tag));
-    }
+    const invalidate = (call: CallOptions) => this.logouts.invalidateTag(tag, call);
+    const errors: unknown[] = [];
+    // The later steps protect the sessions of the available partitions, even if the others have failed the call.
+    for (const step of [invalidate, (call: CallOptions) => this.#record(tag, own, call), invalidate])
+      await step(errors.length === 0 ? {} : afterFailure).catch((error) => errors.push(error));
+    if (errors.length > 0) throw errors[0];
   }
 
   /** Writes the record. The caller's `own` login stays valid, unless there has been another logout. */
-  async #record(tag: string, own: Login | undefined): Promise<void> {
+  async #record(tag: string, own: Login | undefined, call: CallOptions): Promise<void> {
     const version = own !== undefined && (await own.lastLogout!.catch(() => false as const));
     if (version !== false) {
       const condition = version === undefined ? "absent" : { version };
-      const written = await this.logouts.set(tag, "", { ...logoutOptions, if: condition });
+      const written = await this.logouts.set(tag, "", { ...logoutOptions, ...call, if: condition });
       if (written.stored) {
         own!.lastLogout = Promise.resolve(written.version);
         return;
       }
     }
-    await this.logouts.set(tag, "", logoutOptions);
+    await this.logouts.set(tag, "", { ...logoutOptions, ...call });
   }
 
   /** Reads the record before the session: if the session is still there, the record is from an earlier logout. */

@@ -170,6 +170,8 @@ export async function deleteMany(
 ): Promise<Results<boolean>> {
   requireIterable(keys, "deleteMany", '["user:1"]');
   checkCall(call, "deleteMany");
+  // The caller may reuse its list. A generator is read as its keys are due.
+  const own = Array.isArray(keys) || keys instanceof Set ? [...keys] : keys;
   const results = new Results<boolean>();
   const chunking = {
     signal: call?.signal,
@@ -178,7 +180,7 @@ export async function deleteMany(
   };
   await scope.host.removing(call, (removal) => {
     const bulk = new BulkCall(scope, call, { removal });
-    return inChunks([...keys], chunking, (part) => {
+    return inChunks(own, chunking, (part) => {
       const chunk = new KeyChunk<boolean>(bulk);
       for (const key of part) chunk.add(key, () => chunk.queue(scope.deletion(key), isOne));
       return chunk.end(results);
