@@ -34,7 +34,7 @@ const needsServers = ({ text }: Block): boolean => text.includes('role: "client"
 const needsDatabase = ({ text }: Block): boolean => text === recipe("A cache that saves to your database");
 /** Servers with decorators, which `recipes/nestjs.test.ts` compiles and runs. */
 const isNestApplication = ({ text }: Block): boolean =>
-  [recipe("NestJS"), recipe("Throttling")].includes(text);
+  [recipe("NestJS"), recipe("Entities"), recipe("Throttling")].includes(text);
 const standalone = blocks.filter((block) => !needsServers(block) && !isNestApplication(block));
 
 let nats: NatsServer;

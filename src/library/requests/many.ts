@@ -171,7 +171,7 @@ export async function deleteMany(
   requireIterable(keys, "deleteMany", '["user:1"]');
   checkCall(call, "deleteMany");
   // The caller may reuse its list. A generator is read as its keys are due.
-  const own = Array.isArray(keys) || keys instanceof Set ? [...keys] : keys;
+  const own: Iterable<string> = Array.isArray(keys) || keys instanceof Set ? [...keys] : keys;
   const results = new Results<boolean>();
   const chunking = {
     signal: call?.signal,
