@@ -104,7 +104,7 @@ test("applications keep their entries and the order of their saves through an up
   let member!: SharedProcess;
   for (const leaver of old) {
     member = await start("member");
-    expect(await levelAt(member)).toBe(thisRelease.level);
+    expect(await levelAt(member)).toBe(lastRelease.level);
     rounds.push(await saveRows(leaver), await saveRows(member));
     await close(leaver);
   }
@@ -131,7 +131,7 @@ test("nodes that haven't learned of the raised level yet share entries with thos
   proxy.hold();
   const client = await start("client");
   const all = [client, informed, ...lagging];
-  await expect.poll(() => levelAt(informed)).toBe(thisRelease.level);
+  await expect.poll(() => levelAt(informed)).toBe(lastRelease.level);
   await expectSharedEntries(all, "lagging");
   for (const child of all) rounds.push(await saveRows(child));
   const cost = 'cache.rateLimit(key, { limit: 3, window: "1h", cost: 2 })';
@@ -144,7 +144,7 @@ test("nodes that haven't learned of the raised level yet share entries with thos
   expect(await Promise.all(lagging.map(levelAt))).toEqual([tooOldRelease.level, tooOldRelease.level]);
 
   proxy.release();
-  for (const child of lagging) await expect.poll(() => levelAt(child)).toBe(thisRelease.level);
+  for (const child of lagging) await expect.poll(() => levelAt(child)).toBe(lastRelease.level);
   await expectSharedEntries(all, "informed");
   expectRising([...rounds, await saveRows(client)]);
 });
@@ -174,7 +174,7 @@ test.each(["member", "client"])(
 
     await close(old);
     const member = await start("member");
-    expect([await levelAt(member), await member.count(200)]).toEqual([thisRelease.level, 200]);
+    expect([await levelAt(member), await member.count(200)]).toEqual([lastRelease.level, 200]);
     const late = cluster.spawn("late", { script: programOf(tooOldRelease.commit), args: ["--role", role] });
     expect([(await late.exited).code, late.stderr]).toEqual([
       1,
