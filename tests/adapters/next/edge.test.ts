@@ -59,7 +59,7 @@ const setups = {
     "proxy.js": intercept,
     "cache.mjs": `import { sharedCache } from "ringcache";
       export const cache = sharedCache({ coordination: "./.ringcache" });
-      export const double = cache.namespace("numbers").memoize((n) => 2 * n, { name: "double", ttl: "1m" });`,
+      export const double = cache.namespace("numbers").memoize((n) => 2 * n, { name: "double", ttl: "1m", redefine: true });`,
     "caches.mjs": `import { nextCaches } from "ringcache/next";
       import { cache } from "./cache.mjs";
       export const { CacheHandler, useCacheHandler } = nextCaches({ cache });`,
