@@ -45,8 +45,9 @@ export class KnownPeers implements PeerAccess {
   knows(peer: PeerIdentity): boolean {
     const { id, incarnation } = peer;
     const { mapStore, membership } = this.#options;
-    const { record, past = [] } = membership.view.get(id) ?? {};
-    if (this.#isOutdated(peer, record)) return false;
+    const { record, lastRecord, past = [] } = membership.view.get(id) ?? {};
+    // The record of a paused process has been deleted by the time it returns.
+    if (this.#isOutdated(peer, lastRecord)) return false;
     return [record?.incarnation, memberOf(mapStore.map, id)?.incarnation, ...past].some(
       (known) => known !== undefined && isSameProcess(known, incarnation),
     );
@@ -91,7 +92,7 @@ export class KnownPeers implements PeerAccess {
     const { id } = peer;
     const { log, mapStore, membership, runtime } = this.#options;
     if (this.#logThrottle.admit(runtime.monotonicMs()) === 0) return;
-    const record = membership.view.get(id)?.record;
+    const record = membership.view.get(id)?.lastRecord;
     if (this.#isOutdated(peer, record))
       log.warn(
         { event: "peer-outdated", peer: id },

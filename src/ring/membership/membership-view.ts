@@ -25,6 +25,8 @@ const pastMax = 16;
 
 export interface SeenRecord {
   readonly record: MemberRecord | undefined;
+  /** Like {@link record}, but outlasts its deletion. */
+  readonly lastRecord?: MemberRecord | undefined;
   /** The bytes that {@link record} was decoded from. */
   readonly value?: Uint8Array | undefined;
   readonly revision: number;
@@ -227,6 +229,7 @@ export class MembershipView {
       revision: change.revision,
       seenAtMs: this.#options.runtime.monotonicMs(),
       past: past.slice(-pastMax),
+      lastRecord: record ?? known?.lastRecord,
       deletedDeathOf,
     });
     const firstSeenGone = known === undefined && record === undefined;
