@@ -105,6 +105,7 @@ const alteringWrappers: ((part: unknown) => unknown)[] = [
   (part) => Object.defineProperty({}, "part", { value: part }),
   (part) => Object.defineProperty({}, "part", { get: () => part, enumerable: true }),
   (part) => Object.assign([], { part }),
+  (part) => Object.defineProperty([1], "meta", { value: part }),
 ];
 
 function treeOf(leaf: fc.Arbitrary<unknown>, wrappers: typeof keptWrappers): fc.Arbitrary<unknown> {
@@ -274,6 +275,44 @@ test("a refusal names the option that restores the class, also in the last row o
   );
 });
 
+const hide = <T extends object>(value: T, key: PropertyKey = "meta") =>
+  Object.defineProperty(value, key, { value: 1 });
+const rowsOf = (row: () => unknown, length: number) => Array.from({ length }, row);
+
+test.each<[string, () => unknown, unknown]>([
+  ["a getter", () => ({ id: 1 }), Object.defineProperty({}, "id", { get: () => 1, enumerable: true })],
+  ["a setter", () => ({ id: 1 }), Object.defineProperty({}, "id", { set() {}, enumerable: true })],
+  ["a symbol key", () => ({ id: 1 }), { id: 1, [Symbol("secret")]: 1 }],
+  ["an inherited field", () => ({ id: 1 }), Object.assign(Object.create({ role: "admin" }), { id: 1 })],
+  ["a getter as an element", () => [1], Object.defineProperty([1], 0, { get: () => 1 })],
+  ["a named array field", () => [1], Object.assign([1], { total: 1 })],
+  ["a named field in place of an element", () => [1], Object.assign(new Array(1), { total: 1 })],
+  ...[1, 64, 65, 5_000].flatMap((length) =>
+    [() => rowsOf(() => 1, length), () => Buffer.alloc(length), () => new Float32Array(length)].flatMap(
+      (make) =>
+        ["meta", Symbol.for("meta")].map((key): [string, () => unknown, unknown] => [
+          `the hidden ${String(key)} of a ${make().constructor.name} of ${length}`,
+          make,
+          hide(make(), key),
+        ]),
+    ),
+  ),
+  ...[() => new Date(1), () => new Map(), () => new URL("a:b"), () => new ArrayBuffer(1)].map(
+    (make): [string, () => unknown, unknown] => [
+      `a hidden field of a ${make().constructor.name}`,
+      make,
+      hide(make()),
+    ],
+  ),
+])("%s is refused, also after many like values without it", async (_, like, altered) => {
+  const cache = await createTestCache();
+  const rows = rowsOf(like, 20);
+  await cache.set("rows", rows);
+  for (const value of [altered, [...rows, altered]])
+    await expect(cache.set("rows", value)).rejects.toMatchObject({ code: "FIELD_INVALID" });
+  expect(await cache.get("rows")).toEqual(rows);
+});
+
 test("a namespace inherits the classes, unless it has another serializer", async () => {
   const cache = await createTestCache({ classes: { Box } });
   await cache.namespace("a").set("box", new Box(1));
@@ -374,6 +413,22 @@ test("the caller can reuse the keys and values of a batch as soon as the call ha
   keys.length = 0;
   await deleting;
   expect(await Array.fromAsync(cache.keys())).toEqual([]);
+});
+
+test("setMany stores each value as it was given, however large the batch is", async () => {
+  const cache = await open({ maxMemory: "256mb" });
+  const keys = Array.from({ length: 300 }, (_, i) => `key:${i}`);
+  const row = { key: "", body: "x".repeat(100_000) };
+  const pair: [string, unknown] = ["", undefined];
+  const stored = cache.setMany(
+    keys
+      .values()
+      .map((key, i) => Object.assign(pair, [key, i % 9 === 0 ? key : Object.assign(row, { key })])),
+  );
+  row.key = "changed";
+  await stored;
+  const values = [...(await cache.getMany(keys)).values()];
+  expect(values.map((value) => Object(value).key ?? value)).toEqual(keys);
 });
 
 test("a counter that a load has seeded continues under another version", async () => {

@@ -9,8 +9,8 @@ import {
   bare,
   builtInOf,
   classesOf,
+  hasNamedFields,
   hasPrivateMembers,
-  isIrregular,
   nativeBaseOf,
   sourceOf,
 } from "./built-ins.ts";
@@ -76,7 +76,8 @@ export class ArgumentForms {
   }
 
   #elementsOf(value: readonly unknown[], showsData: boolean): string {
-    if (isIrregular(value)) throw new HiddenState("an array with holes or named fields");
+    if (hasNamedFields(value) || (value.includes(undefined) && Object.values(value).length < value.length))
+      throw new HiddenState("an array with holes or named fields");
     if (!showsData && isIdList(value)) return "[]";
     let form = `[${showsData ? value.length : ""}`;
     for (let i = 0; i < value.length; i++) {

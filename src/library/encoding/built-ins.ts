@@ -1,5 +1,5 @@
 /** Tells how an object is built: whether it has a built-in type, and whether its fields show all of its state. */
-import { types } from "node:util";
+import { inspect, types } from "node:util";
 import { dateOf } from "../../base/runtime.ts";
 
 /** An object that inherits nothing, such as a result of `Object.groupBy`. */
@@ -72,9 +72,22 @@ export function isTransparent(prototype: object): boolean {
   return nativeBaseOf(prototype) === undefined && !classesOf(prototype).some(hasPrivateMembers);
 }
 
-/** Whether an array has holes or named fields. Listing its keys would create a string for each element. */
-export function isIrregular(array: readonly unknown[]): boolean {
-  return Object.values(array).length !== array.length;
+const listedKeysMax = 64;
+const withoutElements = { showHidden: true, maxArrayLength: 0, depth: 0, customInspect: false } as const;
+
+/** Whether an array or another built-in object has any property of its own other than its elements and its length. */
+export function hasNamedFields(value: object): boolean {
+  const isArray = Array.isArray(value);
+  if (!isArray && !types.isTypedArray(value))
+    // Fake timers give each date its own, hidden `constructor`.
+    return Reflect.ownKeys(value).some((key) => key !== "constructor" || Object.keys(value).length > 0);
+  // Listing the keys creates a string for each element, and only `inspect` can skip them.
+  if (value.length > listedKeysMax)
+    return (
+      inspect(value, withoutElements) !== inspect(isArray ? value.slice() : value.subarray(), withoutElements)
+    );
+  const keys = Reflect.ownKeys(value);
+  return isArray ? keys.at(-1) !== "length" : keys.length > value.length;
 }
 
 /** The name of an object's class for messages. A tag survives bundling, which renames classes. */

@@ -1,8 +1,9 @@
 /** Converts a value to its JSON form and lists its types. Only what is known to come back unaltered is accepted. */
 import { types } from "node:util";
 import { described } from "../../config/options.ts";
-import { bare, builtInOf, classNameOf, isIrregular, isTransparent } from "./built-ins.ts";
+import { bare, builtInOf, classNameOf, hasNamedFields, isTransparent } from "./built-ins.ts";
 import type { Classes } from "./classes.ts";
+import { isoTextOf } from "./iso-date.ts";
 import { TypeListWriter, textOfLists, ValueType } from "./type-list.ts";
 import { constantMark, temporalDetailOf, views } from "./type-restorer.ts";
 import { requireValueSize } from "./value-size.ts";
@@ -13,15 +14,13 @@ type Place = string | number;
 
 /** Circular references are looked for only from this depth on, which costs ordinary values nothing. */
 const circularFromDepth = 32;
-const longListFrom = 8;
-const searchedMax = 16;
-const anyArray = ["[]"];
 const temporalPrefix = "Temporal.";
 const negativeZero = JSON.rawJSON("-0");
 /** Unlike `Object.hasOwn`, V8 optimizes this away within a for-in loop. */
 const hasOwn = Object.prototype.hasOwnProperty;
 const { isProxy } = types;
-const { getOwnPropertyDescriptor, getOwnPropertyNames, values } = Object;
+/** Unlike `Object.getOwnPropertyDescriptor`, this allocates nothing. */
+const getterOf: (this: object, place: Place) => unknown = Reflect.get(Object.prototype, "__lookupGetter__");
 
 export class TypeRecorder {
   #first: TypeListWriter | undefined;
@@ -31,8 +30,6 @@ export class TypeRecorder {
   #extraBytes = -1;
   #depth = 0;
   #ancestors: Set<object> | undefined;
-  /** The field names of the rows that have been searched for hidden fields. Undefined until a long list is met. */
-  #searched: (readonly string[])[] | undefined;
   readonly #classes: Classes;
   readonly #listedBytesMax: number;
 
@@ -116,10 +113,9 @@ export class TypeRecorder {
       this.#list(ValueType.bare);
       return this.#fieldsOf(value as Fields, place);
     }
+    if (type === "" || hasNamedFields(value)) return this.#instanceOf(value, place);
     if (type === "Buffer" || type === "ArrayBuffer" || views.has(type)) return this.#bytesOf(value, type);
-    if (type === "" || hasFields(value)) return this.#instanceOf(value, place);
-    if (types.isDate(value))
-      return this.#typed(ValueType.date, Number.isNaN(+value) ? null : value.toISOString());
+    if (types.isDate(value)) return this.#typed(ValueType.date, isoTextOf(value));
     if (type === "URL") return this.#typed(ValueType.url, String(value));
     if (type.startsWith(temporalPrefix)) {
       const detail = temporalDetailOf(value, type.slice(temporalPrefix.length));
@@ -157,19 +153,16 @@ export class TypeRecorder {
   }
 
   #fieldsOf(value: Fields, place: Place, mayInherit = false): Fields {
-    const names = getOwnPropertyNames(value);
-    if (!this.#isLikeEarlier(names)) {
-      if (mayInherit && Object.getPrototypeOf(value) !== Object.prototype)
-        refuse(place, "an object that inherits from another");
-      refuseHiddenFields(value, names, place);
-    }
-    const fields = values(value);
-    if (fields.length !== names.length) refuse(place, "an object with a non-enumerable field");
+    if (mayInherit && Object.getPrototypeOf(value) !== Object.prototype)
+      refuse(place, "an object that inherits from another");
+    if (Object.getOwnPropertySymbols(value).length > 0) refuse(place, "an object with a symbol as a key");
+    let unseenCount = Object.getOwnPropertyNames(value).length;
     this.#position++;
     let json = value;
-    for (let i = 0; i < fields.length; i++) {
-      const given = fields[i];
-      const name = names[i]!;
+    for (const name in value) {
+      if (!hasOwn.call(value, name)) continue;
+      unseenCount--;
+      const given = dataOf(value, name);
       this.#extraBytes += name.length;
       if (this.#countIfPrimitive(given)) continue;
       const field = this.jsonOf(given, name);
@@ -177,32 +170,22 @@ export class TypeRecorder {
       if (json === value) json = { ...value };
       json[name] = field;
     }
+    if (unseenCount !== 0) refuse(place, "an object with a non-enumerable field");
     return json;
-  }
-
-  /** The search for hidden fields costs as much as the rest of the encoding, so the like rows of a long list share one. */
-  #isLikeEarlier(names: readonly string[]): boolean {
-    if (this.#searched === undefined) return false;
-    for (const searched of this.#searched) if (areEqual(searched, names)) return true;
-    if (this.#searched.length < searchedMax) this.#searched.push(names);
-    return false;
   }
 
   #arrayOf(value: unknown[], place: Place): unknown[] {
     this.requireRoom(2 * value.length);
-    if (!this.#isLikeEarlier(anyArray) && isIrregular(value))
-      refuse(place, "an array with holes or named fields");
+    if (hasNamedFields(value)) refuse(place, "an array with named fields: copy it with [...rows]");
     return this.#elementsOf(value);
   }
 
   #elementsOf(value: unknown[]): unknown[] {
     this.#position++;
-    if (value.length >= longListFrom && typeof value[0] === "object") this.#searched ??= [];
     let json = value;
     for (let i = 0; i < value.length; i++) {
-      const given = value[i];
+      const given = dataOf(value, i);
       if (this.#countIfPrimitive(given)) continue;
-      if (given === undefined && !(i in value)) refuse(i, "missing from its array");
       const element = this.jsonOf(given, i);
       if (element === given) continue;
       if (json === value) json = Array.from(value);
@@ -212,16 +195,15 @@ export class TypeRecorder {
   }
 }
 
-function refuseHiddenFields(value: Fields, names: readonly string[], place: Place): void {
-  if (Object.getOwnPropertySymbols(value).length > 0) refuse(place, "an object with a symbol as a key");
-  for (const name of names)
-    if (getOwnPropertyDescriptor(value, name)!.writable === undefined) refuse(name, "a getter or setter");
-}
-
-function areEqual(one: readonly string[], other: readonly string[]): boolean {
-  if (one.length !== other.length) return false;
-  for (let i = 0; i < one.length; i++) if (one[i] !== other[i]) return false;
-  return true;
+/** Reads a field or an element, unless it is an accessor. */
+function dataOf(holder: object, place: Place): unknown {
+  if (getterOf.call(holder, place) !== undefined) refuse(place, "a getter or setter");
+  const value = (holder as Fields)[place];
+  if (value !== undefined) return value;
+  const descriptor = Object.getOwnPropertyDescriptor(holder, place);
+  if (descriptor?.writable === undefined)
+    refuse(place, descriptor ? "a getter or setter" : "missing from its array");
+  return value;
 }
 
 function hasFields(value: object): boolean {
@@ -239,7 +221,7 @@ function refuseInstance(value: object, place: Place, classes: Classes): never {
   const name = classNameOf(value);
   if (Array.isArray(value)) refuse(place, `an instance of ${name}: copy it with [...rows]`);
   if (builtInOf(value) !== "")
-    refuse(place, `${described(value)}${hasFields(value) ? " with fields of its own" : ""}`);
+    refuse(place, `${described(value)}${hasNamedFields(value) ? " with fields of its own" : ""}`);
   const converter = ["toObject", "toJSON"].find((method) => method in value);
   const convert = `convert it to plain data${converter === undefined ? "" : `, as with ${converter}()`}`;
   if (!isTransparent(Object.getPrototypeOf(value)) || !hasFields(value))

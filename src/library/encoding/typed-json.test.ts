@@ -53,6 +53,12 @@ test("plain values have the text of JSON.stringify, and any JSON is read as JSON
 
 const bitsOf = (text: string) => text.replaceAll(" ", "0").replaceAll("\t", "1");
 
+test("a date has the text that JSON.stringify gives it", () => {
+  const usual = fc.date({ min: new Date("-000001-01-01"), max: new Date("+010001-01-01") });
+  const hasSameText = (date: Date) => stringifyTyped(date).trimEnd() === JSON.stringify(date);
+  fc.assert(fc.property(fc.oneof(usual, fc.date()), hasSameText), { numRuns: 5_000 });
+});
+
 test("format 1 of the type list", () => {
   expect(bitsOf(stringifyTyped([new Date(0), 1, { id: 5n }, Buffer.of(7), Number.NaN]))).toBe(
     '["1970-01-01T00:00:00.000Z",1,{"id":"5"},{"type":"Buffer","data":[7]},null]0101011010101110011' +

@@ -19,13 +19,14 @@ export const Weight = {
   call: 1_536,
   load: 8_192,
   waiting: 512,
+  encoded: 160,
 } as const;
 
 /**
- * How far each kind of work may fill the budget: new calls, the requests of calls that have begun, and work whose
- * refusal would leave a lock, a load or an outdated entry behind.
+ * How far each kind of work may fill the budget: the unsent values of `setMany`, new calls, the requests of calls that
+ * have begun, and work whose refusal would leave a lock, a load or an outdated entry behind.
  */
-export const Mark = { calls: 1, requests: 1.25, reserve: 1.5 } as const;
+export const Mark = { batch: 0.75, calls: 1, requests: 1.25, reserve: 1.5 } as const;
 export type Mark = (typeof Mark)[keyof typeof Mark];
 
 /** Objects and bytes each have a counterpart: on the node's thread, or in a message to a peer. */

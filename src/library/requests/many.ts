@@ -8,9 +8,9 @@ import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { type CallOptions, checkCall, isOne } from "../options/calls.ts";
 import { type SetOptions, snapshotOf } from "../options/entry-options.ts";
-import { pairOf } from "../options/extra-arguments.ts";
 import { BulkCall } from "./bulk-call.ts";
 import { inChunks } from "./chunks.ts";
+import { HeldBatch } from "./held-batch.ts";
 import { KeyChunk } from "./key-chunk.ts";
 import { type ReadRules, read } from "./reading.ts";
 import { type Scope, writeOperationOf } from "./scope.ts";
@@ -18,8 +18,6 @@ import { type Scope, writeOperationOf } from "./scope.ts";
 /** The limits on what a call has in flight. A chunk ends with the key that reaches one. */
 const chunkKeysMax = 2_048;
 const chunkBytesMax = 8 * 1024 * 1024;
-/** The memory of an encoded entry beyond its bytes. */
-const writeBytes = 300;
 /** A longer list may be a scan, whose values would cost more to keep in the near cache than to read. */
 export const shortListKeysMax = 32;
 
@@ -111,12 +109,12 @@ export async function setMany<V>(
   requireIterable(entries, "setMany", '[["user:1", value]]');
   scope.put(given, "setMany");
   const options = snapshotOf(given);
-  const all = Array.from(entries, pairOf);
+  const batch = new HeldBatch(scope.codec, scope.host.handle.calls, entries);
   const results = new Results<true>();
   const writes = function* (): Generator<Write> {
-    for (const [i, [name, value]] of all.entries()) {
+    for (const [i, name] of batch.names.entries()) {
       try {
-        const encoded = scope.codec.encode(value);
+        const encoded = batch.take(i);
         // The options are computed per entry, so that each gets its own jitter.
         const put = scope.put(options?.[entryOptions]?.(i) ?? options, "setMany");
         yield { name, key: scope.key(name), encoded, put };
@@ -132,7 +130,7 @@ export async function setMany<V>(
     shareOf: ({ key, encoded }: Write) => shareOf(key.length + encoded.bytes.length),
   };
   const bulk = new BulkCall(scope, options);
-  await inChunks(readAhead(writes()), chunking, (part) => {
+  await inChunks(writes(), chunking, (part) => {
     const chunk = new KeyChunk<true>(bulk);
     for (const { name, key, encoded, put } of part) {
       chunk.add(name, () => {
@@ -145,21 +143,8 @@ export async function setMany<V>(
       });
     }
     return chunk.end(results);
-  });
+  }).finally(() => batch.release());
   return requireComplete(results, "setMany", true);
-}
-
-/** Encodes at once as many values as a chunk has bytes, before the caller can change them. The rest would take too much memory. */
-function* readAhead(writes: Generator<Write>): Generator<Write> {
-  const early: Write[] = [];
-  for (let sizeBytes = 0; sizeBytes < chunkBytesMax;) {
-    const { done, value } = writes.next();
-    if (done) break;
-    early.push(value);
-    sizeBytes += writeBytes + value.key.length + value.encoded.bytes.length;
-  }
-  for (early.reverse(); early.length > 0;) yield early.pop()!;
-  yield* writes;
 }
 
 /** See `Cache.deleteMany`. */

@@ -1,9 +1,10 @@
 // An application with default options, which makes one burst of calls or offers oversized input, and prints the outcomes.
-// Arguments: the coordination folder, and a JSON object with `entry`, `options`, `call`, `count`, `valueBytes` and `isEarly`.
+// Arguments: the coordination folder, and a JSON object with `entry`, `options`, `call`, `count`, `rowCount`,
+// `valueBytes` and `isEarly`.
 import { createCache, sharedCache } from "../../../dist/index.js";
 
 const [coordination, json] = process.argv.slice(2);
-const { entry, options = {}, call, count = 1, valueBytes = 10, isEarly = false } = JSON.parse(json);
+const { entry, options = {}, call, count = 1, rowCount, valueBytes = 10, isEarly = false } = JSON.parse(json);
 const early = isEarly && entry === "createCache" ? { join: "background" } : {};
 const cache = await { createCache, sharedCache }[entry]({ coordination, ...early, ...options });
 if (!isEarly) await cache.whenJoined();
@@ -15,6 +16,7 @@ const calls = {
   getOrSet: (i) => cache.getOrSet(`key:${i}`, async () => value),
   getOrSetMany: (i) => cache.getOrSetMany([`key:${i}`], async ({ keys }) => keys.map((key) => [key, value])),
   setMany: (i) => cache.setMany([[`key:${i}`, value]]),
+  setRows: () => cache.setMany(Array.from({ length: rowCount }, (_, id) => [`key:${id}`, { id, value }])),
   increment: (i) => cache.increment(`key:${i}`),
   update: (i) => cache.update(`key:${i}`, () => value),
   delete: (i) => cache.delete(`key:${i}`),

@@ -17,6 +17,7 @@ vi.setConfig({ testTimeout: 300_000 });
 interface Burst {
   readonly call: string;
   readonly count?: number;
+  readonly rowCount?: number;
   readonly valueBytes?: number;
   readonly options?: object;
   /** The calls are made before the node has joined. */
@@ -91,6 +92,17 @@ describe.each(["sharedCache", "createCache"])("%s", (entry) => {
   test("in 512 MB, each of 50,000 calls of getOrSet gets its value", async () => {
     expect(await outcomesOf(entry, { call: "getOrSet", count: 50_000 })).toEqual({ ok: 50_000 });
   });
+
+  test.each([
+    [7_000, 10_000, "ok"],
+    [150_000, 10, "ok"],
+    [60_000, 10_000, "OVERLOADED"],
+  ])(
+    "in 512 MB, one setMany of %i objects with %i bytes ends with %s",
+    async (rowCount, valueBytes, outcome) => {
+      expect(await outcomesOf(entry, { call: "setRows", rowCount, valueBytes })).toEqual({ [outcome]: 1 });
+    },
+  );
 
   test("in 2 GB, 20,000 sets of 10 KB all succeed", async () => {
     expect(await outcomesOf(entry, { call: "set", ...large, limitMb: 2_048 })).toEqual({ ok: 20_000 });
