@@ -12,6 +12,7 @@ import type { Cache } from "../../library/cache.ts";
 import type { EntryRecord } from "../../library/encoding/entry-record.ts";
 import { plainJsonSerializer, type Serializer } from "../../library/encoding/serializers.ts";
 import { adapterOptions } from "../../library/namespaces.ts";
+import type { CallOptions } from "../../library/options/calls.ts";
 import { type Condition, type EntryOptions, exactly } from "../../library/options/entry-options.ts";
 import {
   type HasSessionBackend,
@@ -202,8 +203,8 @@ export class Sessions {
   }
 
   async clear(): Promise<void> {
-    await this.entries.clear({ all: true });
-    await this.#users?.logouts.clear({ all: true });
+    const clear = (call: CallOptions) => this.entries.clear({ ...call, all: true });
+    await (this.#users === undefined ? clear({}) : this.#users.logOutAll(clear));
   }
 
   /** Gives a session the tag of its user. Returns false, and deletes it, if a logout has missed it. */

@@ -12,6 +12,7 @@ import {
   startSite,
   userOf,
 } from "../../../tests/adapters/session-site.ts";
+import { adapterOptions } from "../../library/namespaces.ts";
 import { RingcacheSessionStore } from "../session.ts";
 import { SessionUsers } from "./users.ts";
 
@@ -90,6 +91,35 @@ describe.each(libraries)("with %s", (library) => {
     ]);
   });
 
+  test("a request that clears the store can keep its own device logged in, also after earlier logouts", async () => {
+    const { cache, store, one, other } = await twoSites(library);
+    for (const _ of ["first", "second"]) {
+      await store.destroyUser("alice");
+      await one(logInAs("bob"));
+      const { cookie } = await one(
+        async (request) => {
+          await call(request.session, "regenerate");
+          await call(store, "clear");
+          logIn(request);
+        },
+        (await one(logIn)).cookie,
+      );
+      expect((await other(userOf, (await other(rotate, cookie)).cookie)).result).toBe("alice");
+      expect(await usersOf(store)).toEqual(["alice"]);
+      const records = cache.namespace("session-logouts", adapterOptions({ holdsSessions: true }));
+      expect(await Array.fromAsync(records.keys())).toEqual(["everyone"]);
+    }
+  });
+});
+
+const logouts = {
+  destroyUser: (store: RingcacheSessionStore) => store.destroyUser("alice"),
+  clear: (store: RingcacheSessionStore) => call(store, "clear"),
+};
+
+describe.each(
+  libraries.flatMap((library) => Object.entries(logouts).map((logout) => [library, ...logout] as const)),
+)("with %s and %s", (library, _, logOut) => {
   test.each([
     ["before it regenerates", 0],
     ["after it has regenerated", 1],
@@ -101,7 +131,7 @@ describe.each(libraries)("with %s", (library) => {
     const { cookie } = await one(
       async (request) => {
         for (const step of steps.slice(0, at)) await call(request.session, step);
-        await elsewhere.destroyUser("alice");
+        await logOut(elsewhere);
         if (at === 0) await call(request.session, "regenerate").catch(ignoreEnded);
         logIn(request);
       },
@@ -111,7 +141,7 @@ describe.each(libraries)("with %s", (library) => {
     expect(await usersOf(store)).toEqual([]);
   });
 
-  test("no login survives destroyUser, however its steps interleave with those of regenerating requests", async () => {
+  test("no login survives the logout, however its steps interleave with those of regenerating requests", async () => {
     const { store, one } = await twoSites(library);
     for (let ticks = 0; ticks < 60; ticks++) {
       const started = Promise.withResolvers<void>();
@@ -119,7 +149,7 @@ describe.each(libraries)("with %s", (library) => {
         await started.promise;
         for (let i = 0; i < count; i++) await undefined;
       };
-      const loggedOut = wait(30).then(() => store.destroyUser("alice"));
+      const loggedOut = wait(30).then(() => logOut(store));
       await one(
         async (request) => {
           started.resolve();
@@ -134,7 +164,9 @@ describe.each(libraries)("with %s", (library) => {
       expect(await usersOf(store), `after ${ticks} ticks`).toEqual([]);
     }
   });
+});
 
+describe.each(libraries)("with %s", (library) => {
   test("a login that follows destroyUser can regenerate its session, and a request can switch to another user", async () => {
     const { store, elsewhere, one, other } = await twoSites(library);
     await store.destroyUser("alice");

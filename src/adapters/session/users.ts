@@ -6,17 +6,22 @@
  *
  * The record also stops a request that carries its user into a regenerated session, which an invalidation may miss. A logout
  * invalidates the tag before and after it writes the record. So the request either finds its old session gone, or finds a new
- * record after it has saved the new session, or loses that session to the second invalidation.
+ * record after it has saved the new session, or loses that session to the second invalidation. `clear` does
+ * the same with one record for all users.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { RingcacheError } from "../../base/errors.ts";
 import { described } from "../../config/options.ts";
 import type { Cache } from "../../library/cache.ts";
 import { digestOf } from "../../library/encoding/argument-digest.ts";
+import type { Entry } from "../../library/entries.ts";
 import type { CallOptions } from "../../library/options/calls.ts";
 import type { SessionBackend } from "../../library/session-backend.ts";
 import type { SessionData } from "./data.ts";
 
+const tagPrefix = "session-user";
+/** The key of the record that `clear` leaves. */
+const everyone = "everyone";
 /** Browsers keep no cookie for longer (RFC 6265bis). */
 const logoutTtlMs = 400 * 24 * 3_600_000;
 const logoutOptions = { ttl: `${logoutTtlMs}ms` } as const;
@@ -33,16 +38,18 @@ export interface Login {
   /** When the request began to load the session, in Unix milliseconds. */
   readonly atMs: number;
   /**
-   * Set once the request leaves that session. Resolves with the version of the user's logout record at that time, with
-   * undefined if there was none, and with false if a logout had already ended the session.
+   * Set once the request leaves that session. Resolves with the versions of the logout records at that time, by key, or
+   * with false if a logout had already ended the session.
    */
-  lastLogout?: Promise<string | undefined | false>;
+  lastLogout?: Promise<Map<string, string> | false>;
 }
+
+type Removal = (call: CallOptions) => Promise<unknown>;
 
 export class SessionUsers {
   readonly #userOf: (session: SessionData) => unknown;
   readonly #sessions: SessionBackend;
-  /** By tag. */
+  /** The records, by tag. */
   readonly logouts: Cache<string>;
   /** The login of the request whose code is running. A request may outlive its own logout, but no other. */
   readonly current: AsyncLocalStorage<Login | undefined> = new AsyncLocalStorage();
@@ -76,43 +83,65 @@ export class SessionUsers {
   /** Whether the user hasn't been logged out since the request began, other than by the request itself. */
   async isValid(login: Login): Promise<boolean> {
     await this.leave(login);
-    return (await login.lastLogout) === (await this.logouts.entry(login.tag))?.version;
+    const known = await login.lastLogout!;
+    if (known === false) return false;
+    const records = await this.#recordsOf(login);
+    return records.every(([key, { version }]) => known.get(key) === version);
   }
 
   async logOut(user: unknown): Promise<void> {
     const tag = this.#tagOfUser(user);
+    await this.#end(tag, (call) => this.logouts.invalidateTag(tag, call));
+  }
+
+  /** `clear` removes all sessions, so the users' own records are no longer needed. */
+  async logOutAll(clear: Removal): Promise<void> {
+    const clearWithRecords = async (call: CallOptions): Promise<void> => {
+      await clear(call);
+      await this.logouts.namespace(tagPrefix).clear({ ...call, all: true });
+    };
+    await this.#end(everyone, clearWithRecords, clear);
+  }
+
+  /** Writes the record with this key between two removals of its sessions. */
+  async #end(key: string, before: Removal, after = before): Promise<void> {
     const current = this.current.getStore();
-    const own = current?.tag === tag ? current : undefined;
+    const own = key === everyone || current?.tag === key ? current : undefined;
     if (own !== undefined) await this.leave(own);
-    const invalidate = (call: CallOptions) => this.logouts.invalidateTag(tag, call);
     const errors: unknown[] = [];
     // The later steps protect the sessions of the available partitions, even if the others have failed the call.
-    for (const step of [invalidate, (call: CallOptions) => this.#record(tag, own, call), invalidate])
+    for (const step of [before, (call: CallOptions) => this.#record(key, own, call), after])
       await step(errors.length === 0 ? {} : afterFailure).catch((error) => errors.push(error));
     if (errors.length > 0) throw errors[0];
   }
 
-  /** Writes the record. The caller's `own` login stays valid, unless there has been another logout. */
-  async #record(tag: string, own: Login | undefined, call: CallOptions): Promise<void> {
-    const version = own !== undefined && (await own.lastLogout!.catch(() => false as const));
-    if (version !== false) {
+  /** The caller's `own` login stays valid, unless there has been another logout. */
+  async #record(key: string, own: Login | undefined, call: CallOptions): Promise<void> {
+    const known = own !== undefined && (await own.lastLogout!.catch(() => false as const));
+    if (known !== false) {
+      const version = known.get(key);
       const condition = version === undefined ? "absent" : { version };
-      const written = await this.logouts.set(tag, "", { ...logoutOptions, ...call, if: condition });
-      if (written.stored) {
-        own!.lastLogout = Promise.resolve(written.version);
-        return;
-      }
+      const written = await this.logouts.set(key, "", { ...logoutOptions, ...call, if: condition });
+      if (written.stored) return void known.set(key, written.version!);
     }
-    await this.logouts.set(tag, "", { ...logoutOptions, ...call });
+    await this.logouts.set(key, "", { ...logoutOptions, ...call });
   }
 
-  /** Reads the record before the session: if the session is still there, the record is from an earlier logout. */
-  async #lastLogoutOf({ id, tag, atMs }: Login): Promise<string | undefined | false> {
-    const logout = await this.logouts.entry(tag);
+  async #recordsOf({ tag }: Login): Promise<[key: string, record: Entry<string>][]> {
+    const keys = [tag, everyone];
+    const records = await Promise.all(keys.map((key) => this.logouts.entry(key)));
+    return records.flatMap((record, i) => (record === undefined ? [] : [[keys[i]!, record]]));
+  }
+
+  /** Reads the records before the session: if the session is still there, they are from earlier logouts. */
+  async #lastLogoutOf(login: Login): Promise<Map<string, string> | false> {
+    const records = await this.#recordsOf(login);
     // An old record doesn't explain a missing session, which a parallel request may have regenerated.
-    if (logout === undefined || logout.expiresAt! - logoutTtlMs < atMs - clockErrorMsMax)
-      return logout?.version;
-    return (await this.#sessions.read(id))?.tags.includes(tag) === true && logout.version;
+    const isRecent = records.some(
+      ([, { expiresAt }]) => expiresAt! - logoutTtlMs >= login.atMs - clockErrorMsMax,
+    );
+    if (isRecent && (await this.#sessions.read(login.id))?.tags.includes(login.tag) !== true) return false;
+    return new Map(records.map(([key, { version }]) => [key, version]));
   }
 
   /**
@@ -122,7 +151,7 @@ export class SessionUsers {
   #tagOfUser(user: unknown): string {
     const id: unknown = Object(user).toJSON?.() ?? user;
     if ((typeof id === "string" && id !== "") || Number.isFinite(id) || typeof id === "bigint")
-      return `session-user:${digestOf(`${this.#sessions.prefix}\0${id}`)}`;
+      return `${tagPrefix}:${digestOf(`${this.#sessions.prefix}\0${id}`)}`;
     const given = typeof user === "object" && user !== null ? "an object" : described(user);
     throw new RingcacheError(
       "KEY_INVALID",
