@@ -3,16 +3,25 @@
 import { RingcacheError } from "../base/errors.ts";
 import { described } from "../config/options.ts";
 import { valueSizeBytesMax } from "../engine/keyspace/limits.ts";
-import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
+import {
+  atomicBatchOf,
+  Code,
+  type OperationOf,
+  ofKey,
+  operation,
+  type ResultOf,
+} from "../engine/keyspace/operation.ts";
 import {
   copyOfFound,
   FindFlag,
   type Found,
   foundOf,
+  guardOf,
+  isNegative,
   type Put,
   storedOf,
 } from "../engine/operations/types/entries.ts";
-import { isFailure, succeeded, wrongTypeError } from "../engine/results/result.ts";
+import { isFailure, type Result, succeeded, wrongTypeError } from "../engine/results/result.ts";
 import type { PutTuple } from "../engine/results/tuples.ts";
 import { Flag } from "../storage/extension.ts";
 import { encodeJson, jsonSerializer, structuredSerializer } from "./encoding/serializers.ts";
@@ -22,7 +31,8 @@ import type { Condition, SetOptions } from "./options/entry-options.ts";
 import { setOptionsOf } from "./options/lenient-options.ts";
 import { readRecord } from "./requests/reading.ts";
 import type { Scope } from "./requests/scope.ts";
-import type { Limits } from "./requests/send.ts";
+import { type Limits, restOf } from "./requests/send.ts";
+import { tooManyConflicts, updateAttemptsMax } from "./updates/updates.ts";
 
 export interface Entry<V> {
   readonly value: V;
@@ -141,25 +151,75 @@ export async function pull<V>(scope: Scope<V>, name: string, call?: CallOptions)
   checkCall(call, "pull");
   const key = scope.key(name);
   const ordered = { target: scope.prefix + name, limits: call, after: scope.untilJoined(call) };
-  return await scope.order.run({ access: "write", ...ordered }, (rest) => sendPull(scope, name, key, rest));
+  const access = scope.host.hasLevel11 ? "write" : "exclusive";
+  const pulled = await scope.order.run({ access, ...ordered }, (rest) =>
+    scope.host.hasLevel11 ? sendPull(scope, name, key, rest) : checkAndPull(scope, name, key, rest),
+  );
+  return scope.counts.read(pulled!.value);
 }
 
-function sendPull<V>(scope: Scope<V>, name: string, key: Buffer, call?: Limits): Promise<V | undefined> {
+/** Undefined if the guard has failed. */
+type Pulled<V> = { readonly value: V | undefined } | undefined;
+
+/** Below level 11, an owner may neither spare another version's entry nor tell whether it is a loaded value. */
+async function checkAndPull<V>(
+  scope: Scope<V>,
+  name: string,
+  key: Buffer,
+  call?: Limits,
+): Promise<Pulled<V>> {
   const { codec, host } = scope;
-  const metadata = operation(Code.find, [key], { flags: FindFlag.withoutValue });
-  const take = operation(Code.getDelete, [key], {
-    schemaTag: host.hasLevel11 ? codec.version.tag : undefined,
-  });
-  // The delete removes a stale value and voids a running load. The guard keeps it from removing what `take` has left.
-  const ifAbsent = operation(Code.guard, [key], { versions: [0] });
+  const sinceMs = host.runtime.monotonicMs();
+  for (let attempt = 0; attempt < updateAttemptsMax; attempt++) {
+    const guard = await scope.execute(
+      metadataOf(key),
+      (result) => {
+        const found = foundOf(result);
+        codec.version.refuseOtherState(found && { ...found, isState: true }, "pull", name);
+        const isMissing = found === undefined || found.isStale || isNegative(found);
+        return isMissing ? ifAbsent(key) : guardOf(key, found.version);
+      },
+      restOf(host, call, sinceMs),
+    );
+    const pulled = await sendPull(scope, name, key, restOf(host, call, sinceMs), guard);
+    if (pulled !== undefined) return pulled;
+  }
+  throw tooManyConflicts();
+}
+
+function sendPull<V>(
+  scope: Scope<V>,
+  name: string,
+  key: Buffer,
+  call?: Limits,
+  guard?: OperationOf<"guard">,
+): Promise<Pulled<V>> {
+  const { codec } = scope;
+  const take = operation(Code.getDelete, [key], { schemaTag: guard ? undefined : codec.version.tag });
+  // The delete removes a stale value and voids a running load. `ifAbsent` keeps it from removing what `take` has left.
+  const steps = [metadataOf(key), take, ifAbsent(key), ofKey(Code.delete, key)] as const;
+  const decode = ([found, value]: readonly [
+    ResultOf<"find">,
+    ResultOf<"getDelete">,
+    ...Result[],
+  ]): Pulled<V> => {
+    if (isFailure(value)) throw wrongTypeError();
+    if (value === null) codec.version.refuseOtherState(foundOf(succeeded(found)), "pull", name);
+    const isMissing = value === null || scope.foundOf(succeeded(found)) === undefined;
+    return { value: isMissing ? undefined : codec.decode(value, name) };
+  };
+  if (guard === undefined) return scope.execute(atomicBatchOf(steps), decode, call);
   return scope.execute(
-    atomicBatchOf([metadata, take, ifAbsent, ofKey(Code.delete, key)]),
-    ([found, value]) => {
-      if (isFailure(value)) throw wrongTypeError();
-      if (value === null) codec.version.refuseOtherState(foundOf(succeeded(found)), "pull", name);
-      const isMissing = value === null || scope.foundOf(succeeded(found)) === undefined;
-      return scope.counts.read(isMissing ? undefined : codec.decode(value, name));
-    },
+    atomicBatchOf([guard, ...steps]),
+    ([holds, ...results]) => (holds === 1 ? decode(results) : undefined),
     call,
   );
+}
+
+function metadataOf(key: Buffer): OperationOf<"find"> {
+  return operation(Code.find, [key], { flags: FindFlag.withoutValue });
+}
+
+function ifAbsent(key: Buffer): OperationOf<"guard"> {
+  return operation(Code.guard, [key], { versions: [0] });
 }

@@ -112,6 +112,23 @@ test("closing the cache aborts the work, and releases the lock once it has stopp
   expect(await isFree()).toBe(true);
 });
 
+test("work that has finished keeps its result if the cache closes during the release", async () => {
+  const { finish } = await startWork();
+  const leave = vi.spyOn(Holder.prototype, "leave").mockResolvedValue();
+  const closed = Promise.withResolvers<unknown>();
+  const execute = vi.spyOn(Holder.prototype, "execute").mockImplementationOnce(function (
+    this: Holder,
+    ...request
+  ) {
+    closed.resolve(cache.close());
+    this.execute(...request);
+  });
+  expect(await finish()).toBe("done");
+  await closed.promise;
+  for (const spy of [leave, execute]) spy.mockRestore();
+  expect(await isFree()).toBe(true);
+});
+
 test("a short outage doesn't abort the work", async () => {
   const { finish } = await startWork();
   fate = "request lost";

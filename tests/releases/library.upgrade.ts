@@ -362,7 +362,21 @@ test("beside the last release, FLUSHDB through redisUrl() is refused, and counte
   const longScript = "for i = 1, 500 do redis.call('INCR', KEYS[1]) end return redis.call('FLUSHDB')";
   for (const key of keys) await expect(redis.eval(longScript, 1, `key:r${key}`)).rejects.toThrow(refusal);
   expect(await forAll(old, "cache.update(key, (count) => count + 1)")).toEqual(each(4));
-  expect(await forAll(member, "cache.pull(key)")).toEqual(each(4));
+  const pullInNextBuild =
+    'cache.namespace("key", { version: 3 }).pull(key.slice(4)).catch(({ code }) => code)';
+  expect(await forAll(member, pullInNextBuild)).toEqual(each("VERSION_MISMATCH"));
+  const pulls = "Promise.all([cache.pull(key), cache.pull(key), cache.set(key, 5)])";
+  expect(await forAll(member, `(await ${pulls}).filter(Boolean)`)).toEqual(each([4]));
+  expect(await forAll(member, "cache.pull(key)")).toEqual(each(5));
+  for (const store of [
+    'cache.set(key, 1, { ttl: "1h", stale: "1h", tags: [key] }).then(() => cache.invalidateTag(key, { mode: "expire" }))',
+    'cache.getOrSet(key, () => undefined, { negativeTtl: "1h" })',
+  ]) {
+    await forAll(old, store);
+    const reloaded = '[(await cache.pull(key)) ?? "none", await cache.getOrSet(key, () => 6)]';
+    expect(await forAll(member, reloaded), store).toEqual(each(["none", 6]));
+    await forAll(old, "cache.delete(key)");
+  }
   await forAll(old, "cache.set(key, 1)");
   await member.run('await cache.namespace("key").clear()');
   expect(await forAll(old, "cache.has(key)")).toEqual(each(false));

@@ -19,8 +19,9 @@ import { type Limits, restOf, timeoutGraceMs } from "./send.ts";
  * - `write` waits for updates and increments.
  * - `update` waits for increments.
  * - `increment` is one that may take several requests. It waits for updates, but not for other increments.
+ * - `exclusive` is a write that takes several requests. It waits like a write, and every later call waits for it.
  */
-export type Access = "read" | "write" | "update" | "increment";
+export type Access = "read" | "write" | "update" | "increment" | "exclusive";
 
 export interface OrderedCall {
   readonly access: Access;
@@ -44,7 +45,7 @@ interface Running {
 class Line {
   readonly key: string;
   readonly updates = new Set<Running>();
-  incrementCount = 0;
+  readonly counts = { increment: 0, exclusive: 0 };
   readonly waiters = new Queue<Waiter>();
 
   constructor(key: string) {
@@ -53,10 +54,11 @@ class Line {
 
   /** Whether a call at the head of the line has to wait. */
   blocks({ access, target }: OrderedCall): boolean {
+    if (this.counts.exclusive > 0) return true;
     if (access === "read") return false;
-    if (access === "update") return this.incrementCount > 0;
+    if (access === "update") return this.counts.increment > 0;
     if (typeof target === "string" || "prefix" in target)
-      return this.updates.size > 0 || (access === "write" && this.incrementCount > 0);
+      return this.updates.size > 0 || (access !== "increment" && this.counts.increment > 0);
     const isInvalidated = (tag: Uint8Array): boolean => target.tags.some((one) => one.equals(tag));
     return this.updates.values().some(({ tags }) => tags?.some(isInvalidated) ?? true);
   }
@@ -194,7 +196,8 @@ export class CallOrder {
     while (line.waiters.at(0)?.hasLeft === true) line.waiters.shift();
     const head = line.waiters.at(0);
     if (head === undefined) {
-      if (line.updates.size + line.incrementCount === 0) this.#lines.delete(line.key);
+      if (line.updates.size + line.counts.increment + line.counts.exclusive === 0)
+        this.#lines.delete(line.key);
     } else if (!line.blocks(head.call) && head.blocking.delete(line) && head.blocking.size === 0)
       head.proceed();
   }
@@ -204,9 +207,10 @@ export class CallOrder {
     const line = this.#lineOf(target as string);
     const running: Running = { tags: undefined };
     if (access === "update") line.updates.add(running);
-    else line.incrementCount++;
+    else line.counts[access]++;
     const end = (): void => {
-      if (!line.updates.delete(running)) line.incrementCount--;
+      if (access === "update") line.updates.delete(running);
+      else line.counts[access]--;
       this.#advance(line);
     };
     const onTags: OnTags = (tags) => {

@@ -1,10 +1,11 @@
 /** Calls that aren't awaited take effect as they would on a `Map`. */
 import * as fc from "fast-check";
-import { beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { entryPoints, type TestCluster } from "../../../tests/support/entry-points.ts";
 import { backedCache } from "../../adapters/store.ts";
 import type { Cache } from "../../index.ts";
 import { createTestCache } from "../../testing.ts";
+import { Host } from "../requests/host.ts";
 
 const keys = Array.from({ length: 20 }, (_, i) => `key ${i}`);
 const tick = () => new Promise(setImmediate);
@@ -127,13 +128,18 @@ describe.each(openers)("$name", ({ cluster }) => {
     await open({ partitions: 8 });
   });
 
-  test("any sequence of calls, awaited or not, has the results that it has on a Map", async () => {
-    const program = fc.array(step, { minLength: 5, maxLength: 25 });
-    await fc.assert(
-      fc.property(program, (steps) => compare(fresh(), steps)),
-      { numRuns: 100, seed: 1 },
-    );
-  });
+  test.each([11, 10])(
+    "at level %i, any sequence of calls, awaited or not, has the results that it has on a Map",
+    async (level) => {
+      const spy = vi.spyOn(Host.prototype, "hasLevel11", "get").mockReturnValue(level === 11);
+      onTestFinished(() => spy.mockRestore());
+      const program = fc.array(step, { minLength: 5, maxLength: 25 });
+      await fc.assert(
+        fc.property(program, (steps) => compare(fresh(), steps)),
+        { numRuns: 100, seed: 1 },
+      );
+    },
+  );
 
   describe.each(Object.entries(callbacks))("after an update with a %s callback", (_, next) => {
     test.each<[string, (cache: Cache<number>, key: string) => Promise<unknown>, number?]>([
