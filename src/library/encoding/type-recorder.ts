@@ -14,6 +14,7 @@ type Place = string | number;
 
 /** Circular references are looked for only from this depth on, which costs ordinary values nothing. */
 const circularFromDepth = 32;
+const otherKept = new Set(["URL", "Map", "Set"]);
 const temporalPrefix = "Temporal.";
 const negativeZero = JSON.rawJSON("-0");
 /** Unlike `Object.hasOwn`, V8 optimizes this away within a for-in loop. */
@@ -113,15 +114,24 @@ export class TypeRecorder {
       this.#list(ValueType.bare);
       return this.#fieldsOf(value as Fields, place);
     }
-    if (type === "" || hasNamedFields(value)) return this.#instanceOf(value, place);
-    if (type === "Buffer" || type === "ArrayBuffer" || views.has(type)) return this.#bytesOf(value, type);
+    const isBytes = type === "Buffer" || type === "ArrayBuffer" || views.has(type);
+    if (
+      !(
+        isBytes ||
+        (types.isDate(value) && type === "Date") ||
+        otherKept.has(type) ||
+        type.startsWith(temporalPrefix)
+      )
+    )
+      return this.#instanceOf(value, place);
+    if (hasNamedFields(value)) refuse(place, `${described(value)} with fields of its own`);
+    if (isBytes) return this.#bytesOf(value, type);
     if (types.isDate(value)) return this.#typed(ValueType.date, isoTextOf(value));
     if (type === "URL") return this.#typed(ValueType.url, String(value));
     if (type.startsWith(temporalPrefix)) {
       const detail = temporalDetailOf(value, type.slice(temporalPrefix.length));
       return this.#typed(ValueType.temporal, String(value), detail);
     }
-    if (type !== "Map" && type !== "Set") return this.#instanceOf(value, place);
     const members = value as Set<unknown>;
     this.requireRoom((type === "Map" ? 6 : 2) * members.size);
     this.#list(type === "Map" ? ValueType.map : ValueType.set);
@@ -220,8 +230,7 @@ function refuseInstance(value: object, place: Place, classes: Classes): never {
   if (typeof (value as Fields).then === "function") refuse(place, "a promise, which needs await");
   const name = classNameOf(value);
   if (Array.isArray(value)) refuse(place, `an instance of ${name}: copy it with [...rows]`);
-  if (builtInOf(value) !== "")
-    refuse(place, `${described(value)}${hasNamedFields(value) ? " with fields of its own" : ""}`);
+  if (builtInOf(value) !== "") refuse(place, described(value));
   const converter = ["toObject", "toJSON"].find((method) => method in value);
   const convert = `convert it to plain data${converter === undefined ? "" : `, as with ${converter}()`}`;
   if (!isTransparent(Object.getPrototypeOf(value)) || !hasFields(value))
