@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import dns from "node:dns/promises";
 import { readFileSync } from "node:fs";
-import { homedir, hostname, tmpdir, totalmem } from "node:os";
+import { homedir, hostname, tmpdir, totalmem, uptime } from "node:os";
 import { getHeapStatistics } from "node:v8";
 import { cgroupMemoryBytes, cgroupThrottling, type Throttling } from "./cgroups.ts";
 
@@ -48,9 +48,25 @@ export function machineName(): string {
  * host names and PIDs, so on Linux it includes the kernel's boot ID and the time at which the process started.
  */
 export function processId(): string {
-  // The fields follow the command name, which may contain spaces. See proc_pid_stat(5).
-  const startTime = textOf("/proc/self/stat").split(") ").at(-1)!.split(" ")[19];
-  return digestOf([machineName(), process.pid, textOf("/proc/sys/kernel/random/boot_id"), startTime]);
+  const bootId = textOf("/proc/sys/kernel/random/boot_id");
+  return digestOf([machineName(), process.pid, bootId, startTimeOf("self")]);
+}
+
+/** In hundredths of a second since the boot. The fields follow the command name, which may contain spaces: see proc_pid_stat(5). */
+function startTimeOf(pid: string): string | undefined {
+  return textOf(`/proc/${pid}/stat`).split(") ").at(-1)!.split(" ")[19];
+}
+
+/**
+ * The IDs of the processes with this one's parent and command line that have started within the last `ageMsMax`, and over a
+ * second after this one. Empty except on Linux.
+ */
+export function laterSiblings(ageMsMax: number): string[] {
+  const startMsOf = (pid: string): number => 10 * Number(startTimeOf(pid));
+  const fromMs = Math.max(startMsOf("self") + 1_000, 1_000 * uptime() - ageMsMax);
+  const command = textOf("/proc/self/cmdline");
+  const children = textOf(`/proc/${process.ppid}/task/${process.ppid}/children`).match(/\d+/g) ?? [];
+  return children.filter((pid) => startMsOf(pid) > fromMs && textOf(`/proc/${pid}/cmdline`) === command);
 }
 
 /** Tells apart machines or containers that use the same address, such as a loopback address. It survives a reboot. */

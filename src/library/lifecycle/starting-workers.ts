@@ -3,6 +3,7 @@
  * node's thread needs seconds to reach the coordination store, so the application's thread opens a local socket at once.
  */
 import { createHash } from "node:crypto";
+import { laterSiblings } from "../../base/machine.ts";
 import { type Runtime, systemRuntime, type Timer } from "../../base/runtime.ts";
 import type { StoreAddress } from "../../coordination/address.ts";
 import { LocalPresence } from "../../coordination/folder/presence.ts";
@@ -28,6 +29,8 @@ export class StartingWorker {
     this.#presence = new LocalPresence(runtime);
     this.name = `starting-${process.ppid}-${digest}`;
     this.#withdraw = this.#presence.registerPresence(this.name);
+    // This ends the time in which the process counts as one that loads its modules, so it must outlast `end`.
+    runtime.after(unusedMsMax, new LocalPresence(runtime).registerPresence(`${this.name}-${process.pid}`));
     this.#unused = runtime.after(unusedMsMax, () => {
       this.#withdraw?.();
       this.#withdraw = undefined;
@@ -49,11 +52,14 @@ export class StartingWorker {
   }
 }
 
-/** Whether a {@link StartingWorker} has this name. */
+/** Whether a {@link StartingWorker} has this name, or a new worker has yet to create one. */
 export async function isWorkerStarting(name: string): Promise<boolean> {
   const presence = new LocalPresence(systemRuntime);
   try {
-    return (await presence.probePresence(name, probeMs)) !== "absent";
+    const isPresent = async (one: string): Promise<boolean> =>
+      (await presence.probePresence(one, probeMs)) !== "absent";
+    for (const pid of laterSiblings(unusedMsMax)) if (!(await isPresent(`${name}-${pid}`))) return true;
+    return await isPresent(name);
   } finally {
     presence.close();
   }

@@ -27,6 +27,16 @@ test.each([
   expect(await outputOf("slow-reload.mjs", ending, "continues")).toBe("20");
 });
 
-test.each(["dies", "hangs"])("the last worker stops if its successor %s while it starts", async (fate) => {
-  expect(await outputOf("slow-reload.mjs", "SIGTERM", fate)).toBe("stopped");
-});
+test.runIf(process.platform === "linux")(
+  "the last worker waits for a successor that still loads its modules",
+  async () => {
+    expect(await outputOf("slow-reload.mjs", "SIGTERM", "loads")).toBe("20");
+  },
+);
+
+test.each(["dies", "hangs", "idles"])(
+  "the last worker stops if its successor %s while it starts",
+  async (fate) => {
+    expect(await outputOf("slow-reload.mjs", "SIGTERM", fate)).toBe("stopped");
+  },
+);
