@@ -27,12 +27,10 @@ test.each([
   expect(await outputOf("slow-reload.mjs", ending, "continues")).toBe("20");
 });
 
-test.runIf(process.platform === "linux")(
-  "the last worker waits for a successor that still loads its modules",
-  async () => {
-    expect(await outputOf("slow-reload.mjs", "SIGTERM", "loads")).toBe("20");
-  },
-);
+test("the last worker waits for a successor that still loads its modules", async ({ skip }) => {
+  if (process.platform !== "linux") skip("only Linux lists a process's siblings");
+  expect(await outputOf("slow-reload.mjs", "SIGTERM", "loads")).toBe("20");
+});
 
 test.each(["dies", "hangs", "idles"])(
   "the last worker stops if its successor %s while it starts",
