@@ -11,16 +11,20 @@ function newWorker(url = "postgres://app:secret@db/shop", clusterName: string = 
   return { runtime, worker, joining: new Joining(runtime, () => {}) };
 }
 
+// The test runner's other workers are siblings of this process, so the real list of new workers varies.
+const isStarting = (worker: StartingWorker, newWorkers: string[] = []) =>
+  isWorkerStarting(worker.name, newWorkers);
+
 const stuck = (cause?: Error) => ({ isOverdue: true, isStuck: true, error: notJoinedError(cause) });
 
 test("a worker counts as starting until it has joined, so that it never waits for itself", async () => {
   const { worker, joining } = newWorker();
-  expect(await isWorkerStarting(worker.name)).toBe(true);
+  expect(await isStarting(worker)).toBe(true);
   worker.follow(joining);
   joining.update(stuck());
-  expect(await isWorkerStarting(worker.name), "a slow join hasn't failed").toBe(true);
+  expect(await isStarting(worker), "a slow join hasn't failed").toBe(true);
   joining.succeed();
-  expect(await isWorkerStarting(worker.name)).toBe(false);
+  expect(await isStarting(worker)).toBe(false);
 });
 
 test("a worker whose attempt to join has failed doesn't count as starting", async () => {
@@ -28,15 +32,23 @@ test("a worker whose attempt to join has failed doesn't count as starting", asyn
   worker.follow(joining);
   joining.update(stuck(new Error("the port is in use")));
   await joining.joinedOrStuck();
-  expect(await isWorkerStarting(worker.name)).toBe(false);
+  expect(await isStarting(worker)).toBe(false);
 });
 
 test("a worker that leaves its cache unused counts as starting again only when its node starts", async () => {
   const { runtime, worker, joining } = newWorker();
   await runtime.advance(10_000);
-  expect(await isWorkerStarting(worker.name)).toBe(false);
+  expect(await isStarting(worker)).toBe(false);
   worker.follow(joining);
-  expect(await isWorkerStarting(worker.name)).toBe(true);
+  expect(await isStarting(worker)).toBe(true);
+});
+
+test("a new worker counts as starting while it loads its modules, and not after it has joined", async () => {
+  const { worker, joining } = newWorker();
+  worker.follow(joining);
+  joining.succeed();
+  expect(await isStarting(worker, [`${process.pid + 1}`])).toBe(true);
+  expect(await isStarting(worker, [`${process.pid}`])).toBe(false);
 });
 
 test("a worker's name depends on its store and cluster name, but not on its credentials", () => {

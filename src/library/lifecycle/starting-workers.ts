@@ -52,13 +52,16 @@ export class StartingWorker {
   }
 }
 
-/** Whether a {@link StartingWorker} has this name, or a new worker has yet to create one. */
-export async function isWorkerStarting(name: string): Promise<boolean> {
+/** Whether a {@link StartingWorker} has this name, or one of the new workers, given by PID, has yet to create one. */
+export async function isWorkerStarting(
+  name: string,
+  newWorkers: readonly string[] = laterSiblings(unusedMsMax),
+): Promise<boolean> {
   const presence = new LocalPresence(systemRuntime);
   try {
     const isPresent = async (one: string): Promise<boolean> =>
       (await presence.probePresence(one, probeMs)) !== "absent";
-    for (const pid of laterSiblings(unusedMsMax)) if (!(await isPresent(`${name}-${pid}`))) return true;
+    for (const pid of newWorkers) if (!(await isPresent(`${name}-${pid}`))) return true;
     return await isPresent(name);
   } finally {
     presence.close();
