@@ -55,6 +55,7 @@ const otherEcosystems = [
   "tests/adapters/next/next-15.test.ts",
   "tests/adapters/frameworks/*.test.ts",
   "tests/library/bun-deno.test.ts",
+  "tests/library/backed/table-other-servers.test.ts",
   "tests/query-cache/attach/other-servers.test.ts",
   "tests/operations/deploy/kubernetes.test.ts",
 ];

@@ -10,6 +10,7 @@
  * - u8 tag count, then each tag's u8 length and bytes
  * - u48 `writtenTokenEpoch` and u48 `writtenAt`, of an unsaved entry
  * - f64 `writtenUs` and f64 `deletedUs`, from feature level 10 on
+ * - after those, f64 `firstUs` and u8 `origin`, from feature level 11 on. They have no bit, and are present if the length allows.
  *
  * Fields added by later releases follow, and are skipped.
  */
@@ -126,6 +127,9 @@ export function compressionOf(flags: number): number {
 
 const Has = { stale: 1, stored: 2, idle: 4, plain: 8, tags: 16, written: 32, loaded: 64, time: 128 } as const;
 
+/** What the first of an entry's unsaved writes was based on: a saved value, a saved absence of one, or no entry. */
+export const Origin = { unknown: 0, value: 1, absence: 2 } as const;
+
 /** All times in milliseconds; 0: none. */
 export interface Extension {
   /** How long the entry is kept after it expires, for readers that accept stale values. */
@@ -143,6 +147,10 @@ export interface Extension {
   readonly writtenUs: number;
   /** The write time of an unsaved delete that the entry has replaced. */
   readonly deletedUs: number;
+  /** The write time with which the entry became unsaved. */
+  readonly firstUs: number;
+  /** An {@link Origin}. Stored only with `firstUs`. */
+  readonly origin: number;
   /** The value's size before compression. */
   readonly plainBytes: number;
   readonly tags: readonly Buffer[];
@@ -159,6 +167,8 @@ export const noExtension: Extension = {
   writtenTokenEpoch: 0,
   writtenUs: 0,
   deletedUs: 0,
+  firstUs: 0,
+  origin: Origin.unknown,
   plainBytes: 0,
   tags: [],
   isLoaded: false,
@@ -184,7 +194,7 @@ export function encodeExtension(extension: Extension): Buffer {
     (extension.writtenUs === 0 ? 0 : Has.time);
   if (has === 0) return Buffer.alloc(0);
   const tagBytes = tags.reduce((sum, tag) => sum + 1 + tag.length, 1);
-  const bytes = Buffer.allocUnsafe(1 + 7 * timeBytes + 4 + tagBytes + 16);
+  const bytes = Buffer.allocUnsafe(1 + 7 * timeBytes + 4 + tagBytes + 25);
   let at = bytes.writeUInt8(has);
   if (staleMs !== 0) at = bytes.writeUIntBE(staleMs, at, timeBytes);
   if (storedAtMs !== 0) at = bytes.writeUIntBE(storedAtMs, at, timeBytes);
@@ -202,8 +212,11 @@ export function encodeExtension(extension: Extension): Buffer {
   }
   if (writtenTokenEpoch !== 0)
     for (const one of [writtenTokenEpoch, writtenAt]) at = bytes.writeUIntBE(one, at, timeBytes);
-  if (extension.writtenUs !== 0)
+  if (extension.writtenUs !== 0) {
     at = bytes.writeDoubleBE(extension.deletedUs, bytes.writeDoubleBE(extension.writtenUs, at));
+    if (extension.firstUs !== 0)
+      at = bytes.writeUInt8(extension.origin, bytes.writeDoubleBE(extension.firstUs, at));
+  }
   return bytes.subarray(0, at);
 }
 
@@ -226,6 +239,8 @@ export function decodeExtension(bytes: Buffer): Extension {
     writtenTokenEpoch: 0,
     writtenUs: 0,
     deletedUs: 0,
+    firstUs: 0,
+    origin: 0,
     plainBytes: number(Has.plain, 4),
     tags: (has & Has.tags) === 0 ? [] : [...tagsFrom(bytes, at)],
     isLoaded: (has & Has.loaded) !== 0,
@@ -237,6 +252,9 @@ export function decodeExtension(bytes: Buffer): Extension {
   if ((has & Has.time) === 0) return extension;
   extension.writtenUs = bytes.readDoubleBE(at);
   extension.deletedUs = bytes.readDoubleBE(at + 8);
+  if (bytes.length < at + 25) return extension;
+  extension.firstUs = bytes.readDoubleBE(at + 16);
+  extension.origin = bytes[at + 24]!;
   return extension;
 }
 

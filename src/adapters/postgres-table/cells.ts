@@ -1,37 +1,29 @@
 /**
- * Converts a column's value between PostgreSQL's text, what `pg` returns, and its stored form. The cache holds an object, such as a
- * date, as text, and each reader parses it. A value thus depends on no time zone or serializer.
+ * Converts a column's value between PostgreSQL's text, what `pg` returns, and its stored form. The cache holds text, which each
+ * reader parses, so a value depends on no time zone or serializer. It holds a primitive instead if that determines the text.
  */
 import { isDeepStrictEqual } from "node:util";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { described } from "../../config/options.ts";
 import type { Column, Definition } from "./definition.ts";
-import { isJson, textOf } from "./text.ts";
+import { arrayOutputOf, isJson, outputOf, textOf } from "./parameters.ts";
 
 type Text = readonly [oid: number, text: string];
 /** The stored form of a column's value. */
 export type Cell = Text | string | number | bigint | boolean | null;
 
+/** A value that the application writes to a column, as it was at the call. */
+export interface Given {
+  /** The content of an object may have changed since. */
+  readonly value: unknown;
+  /** What `pg` sends for it. Undefined if the value is an unchanged object that `pg` can't send. */
+  readonly text: string | null | undefined;
+  /** Undefined if only PostgreSQL can tell what the column makes of the text. */
+  readonly cell: Cell | undefined;
+}
+
 /** The text from which an object was parsed. */
 const origins = new WeakMap<object, Text>();
-
-/**
- * The text that writes a value. It is the column's `current` text if the value is merely what JavaScript makes of that, which
- * preserves microseconds, big numbers and JSON's null.
- */
-export function parameterOf(
-  definition: Definition,
-  column: Column,
-  value: unknown,
-  current?: string | null,
-): string | null {
-  const format = (one: unknown): string | null => (one === null ? null : textOf(one, column.type));
-  const cell = cellOf(definition, column.name, value);
-  const text = Array.isArray(cell) ? cell[1] : format(cell);
-  if (typeof current !== "string" || current === text) return text;
-  const parsed = definition.parserOf(column.oid)(current);
-  return isDeepStrictEqual(parsed, value) && format(parsed) === text ? current : text;
-}
 
 export function valueIn(definition: Definition, cell: Cell): unknown {
   if (!isObject(cell)) return cell;
@@ -40,29 +32,92 @@ export function valueIn(definition: Definition, cell: Cell): unknown {
   return value;
 }
 
-/** Throws FIELD_INVALID. */
-export function cellOf(definition: Definition, name: string, value: unknown): Cell {
-  if (value === null) return null;
-  const column = definition.columns.get(name);
+/** The text that saves a cell. */
+export function textIn({ type }: Column, cell: Cell): string | null {
+  if (cell === null) return null;
+  if (isObject(cell)) return cell[1];
+  if (typeof cell === "string" && isJson(type)) return JSON.stringify(cell.toWellFormed());
+  return typeof cell === "boolean" && type === "boolean" ? `${cell}`[0]! : `${cell}`;
+}
+
+/** The cell and the value for a text that PostgreSQL returns. */
+export function parsed(definition: Definition, column: Column, text: string | null): [Cell, unknown] {
+  if (text === null) return [null, null];
+  const cell: Text = [column.oid, text];
+  const value =
+    (column === definition.value ? counterIn(column, text) : undefined) ?? valueIn(definition, cell);
+  return [!isObject(value) && textIn(column, value as Cell) === text ? (value as Cell) : cell, value];
+}
+
+/** `pg` returns these types as strings, which `increment` can't add to. */
+function counterIn({ type }: Column, text: string): number | undefined {
+  const isInteger = (type === "bigint" || type === "numeric") && /^-?\d+$/.test(text);
+  return isInteger && Number.isSafeInteger(Number(text)) ? Number(text) : undefined;
+}
+
+/** An unchanged object that was read keeps its text, and with it microseconds and big numbers. Throws FIELD_INVALID. */
+export function givenOf(definition: Definition, name: string, value: unknown): Given {
+  const column = definition.columns.get(name) ?? refuseColumn(definition, name);
+  const origin = isObject(value) ? origins.get(value) : undefined;
+  if (origin?.[0] === column.oid) {
+    const given = { value, text: textIfAny(definition, column.type, value), cell: origin };
+    if (holds(definition, column.type, origin, given)) return given;
+  }
   try {
-    if (isObject(value)) return objectCellOf(definition, column, value);
-    // Formatting checks the value. JSON would lose the sign of a zero.
-    const text = textOf(value, column?.type ?? "text");
-    return column && Object.is(value, -0) ? [column.oid, text] : (value as Cell);
+    const text = textOf(definition, column.type, value);
+    if (text === null) return { value, text, cell: null };
+    const isArray = Array.isArray(value) && column.type.endsWith("[]");
+    const output = isArray ? arrayOutputOf(definition, column, value) : outputOf(column, text);
+    if (output === undefined) return { value, text, cell: undefined };
+    const [cell, read] = parsed(definition, column, output);
+    // A parser that keeps a time as text needs PostgreSQL's exact form.
+    return {
+      value,
+      text,
+      cell: column.type.startsWith("timestamp") && typeof read === "string" ? undefined : cell,
+    };
   } catch (cause) {
     refuse(`can't write ${described(name)} of ${definition.sql}: ${messageOf(cause)}`, cause);
   }
 }
 
-/** If the definition lacks the column, only an unchanged object can be stored. */
-function objectCellOf({ parserOf }: Definition, column: Column | undefined, value: object): Cell {
-  const origin = origins.get(value);
-  const hasSameType = origin !== undefined && (column === undefined || column.oid === origin[0]);
-  if (hasSameType && isDeepStrictEqual(parserOf(origin[0])(origin[1]), value)) return origin;
-  if (column === undefined) throw new TypeError("there is no such column");
-  const text = textOf(value, column.type);
-  // A parser turns unexpected text into null, NaN or false, so such text stays a string for PostgreSQL to judge.
-  return isJson(column.type) || isObject(parserOf(column.oid)(text)) ? [column.oid, text] : text;
+function textIfAny(definition: Definition, type: string, value: unknown): string | null | undefined {
+  try {
+    return textOf(definition, type, value);
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Whether reading the cell returns the value. Objects are compared by what `pg` sends, because `isDeepStrictEqual` doesn't see
+ * the content of Temporal values and private fields.
+ */
+export function holds(
+  definition: Definition,
+  type: string,
+  cell: Cell,
+  given: Pick<Given, "value"> & Partial<Given>,
+): boolean {
+  const { value } = given;
+  const read = isObject(cell) ? definition.parserOf(cell[0])(cell[1]) : cell;
+  if (!isObject(read) || !isObject(value)) return Object.is(read, value);
+  const text = given.text ?? textIfAny(definition, type, value);
+  // The text says nothing about such an object, so only the one that was read can be unchanged.
+  if (text === undefined || text === "{}")
+    return origins.get(value) === cell && isDeepStrictEqual(read, value);
+  // A clone of an interval has lost its `toPostgres`.
+  return text === textIfAny(definition, type, read) || (type === "interval" && text === JSON.stringify(read));
+}
+
+/** Whether the column's `text` reads like the cell. */
+export function readsAs(definition: Definition, column: Column, text: string | null, cell: Cell): boolean {
+  const own = textIn(column, cell);
+  if (own === text || own === null || text === null) return own === text;
+  const value = valueIn(definition, cell);
+  // `jsonb` reorders the fields.
+  if (isJson(column.type) && isObject(value)) return isDeepStrictEqual(JSON.parse(own), JSON.parse(text));
+  return holds(definition, column.type, [column.oid, text], { value });
 }
 
 export function isObject(value: unknown): value is object {

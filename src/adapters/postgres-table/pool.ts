@@ -1,5 +1,7 @@
 /** The part of `pg` that `postgresTable` uses. */
+import { type EventEmitter, getEventListeners } from "node:events";
 import { raceTimeout, systemRuntime } from "../../base/runtime.ts";
+import { type PrepareValue, prepareValueOf, type QueryClass } from "../../query-cache/prepare-value.ts";
 
 /** A `pg.Pool`. */
 export interface TablePool {
@@ -23,6 +25,10 @@ export interface Connection {
   query(text: string, values?: readonly unknown[]): Promise<TextResult>;
   /** The application's parser for a type. */
   parserOf(oid: number): (text: string) => unknown;
+  /** The application's conversion of parameters. */
+  prepareValue(): PrepareValue;
+  /** The same object for as long as the connection is open. */
+  readonly client: object;
 }
 
 interface Client {
@@ -44,7 +50,13 @@ export async function withConnection<T>(
   const client = pool.ending ? undefined : await clientOf(pool);
   if (client === undefined) {
     // A script that has ended its pool may still have unsaved entries.
-    const spare: TablePool = Reflect.construct(pool.constructor, [pool.options]);
+    const spare: TablePool & EventEmitter = Reflect.construct(pool.constructor, [pool.options]);
+    // These may set a role or a search path.
+    for (const event of ["connect", "acquire"]) {
+      spare.removeAllListeners(event);
+      for (const listener of getEventListeners(pool as typeof spare, event))
+        spare.on(event, listener as () => void);
+    }
     return await withConnection(spare, work).finally(() => spare.end());
   }
   let isBroken = false;
@@ -57,6 +69,8 @@ export async function withConnection<T>(
     return await work({
       query: (text, values) => client.query({ text, values, types: asText }),
       parserOf: (oid) => client.getTypeParser(oid, "text"),
+      prepareValue: () => prepareValueOf((client.constructor as unknown as { Query: QueryClass }).Query)(),
+      client,
     });
   } catch (error) {
     broke();

@@ -1,24 +1,29 @@
 /** `postgresTable`: the `load` and `save` of a backed cache, for an existing PostgreSQL table. */
-import { isDeepStrictEqual } from "node:util";
 import { RingcacheError } from "../../base/errors.ts";
 import { described, requireOptions } from "../../config/options.ts";
 import {
   type BackedCacheOptions,
+  type Merged,
+  missingRow,
   type Table,
+  type TableSet,
   tableOption,
   type UnsavedChange,
 } from "../../library/backed/options.ts";
 import { reasonOf } from "../../library/backed/saving.ts";
-import { type Definition, keyOf, matches, readDefinition, refuseTable } from "./definition.ts";
+import { refuse } from "./cells.ts";
+import { type Definition, keyOf, matches, readDatabase, readDefinition, refuseTable } from "./definition.ts";
+import { digitsOf } from "./parameters.ts";
 import { type Connection, type TablePool, type TextResult, withConnection } from "./pool.ts";
 import { beginSql, commitChanges, keysOf, selectRows } from "./queries.ts";
-import { merged, serializerOf, valuesIn, withoutChanges } from "./rows.ts";
+import { loadedValueOf, readValue, type Stored, serializerOf, textsIn, withoutChanges } from "./rows.ts";
 import { ensureVersions, raiseVersions } from "./versions.ts";
+import { setOf, updated } from "./writes.ts";
 
 export interface PostgresTableOptions extends Pick<BackedCacheOptions<unknown>, "delay" | "ttl"> {
   /**
-   * Makes this column the value, instead of the row. `NULL` then counts as no value, and a `bigint` is returned as a
-   * number if the conversion is exact.
+   * Makes this column the value, instead of the row. Writes then need an existing row, and `delete` writes `NULL`, which
+   * counts as no value. A `bigint` is returned as a number if the conversion is exact.
    */
   readonly column?: string;
 }
@@ -42,6 +47,16 @@ export function postgresTable<V = Record<string, unknown>>(
   return { ...others, load, save, [tableOption]: table } as BackedCacheOptions<V>;
 }
 
+/** The largest value that an owner's `increment` may reach, by the column's type. */
+const sumsMax: Readonly<Record<string, number>> = {
+  smallint: 2 ** 15 - 1,
+  integer: 2 ** 31 - 1,
+  bigint: Infinity,
+  "double precision": Infinity,
+  json: Infinity,
+  jsonb: Infinity,
+};
+
 /** Keeps the table's definition current. */
 class PostgresTable implements Table<unknown> {
   /** Set by `prepare`. */
@@ -49,14 +64,17 @@ class PostgresTable implements Table<unknown> {
   readonly id: string;
   readonly hasRows: boolean;
   readonly serializer = serializerOf(this);
-  readonly #pool: TablePool;
+  readonly pool: TablePool;
+  source = "";
+  /** The connections whose database has been read. */
+  readonly #identified = new WeakSet<object>();
   readonly #name: string;
   readonly #column: string | undefined;
   #reading: Promise<void> | undefined;
   #hasVersions = false;
 
   constructor(pool: TablePool, name: string, column: string | undefined) {
-    this.#pool = pool;
+    this.pool = pool;
     this.#name = name;
     this.#column = column;
     this.id = column === undefined ? name : `${name}.${column}`;
@@ -73,8 +91,9 @@ class PostgresTable implements Table<unknown> {
   }
 
   refresh(): Promise<void> {
-    this.#reading ??= withConnection(this.#pool, async (connection) => {
+    this.#reading ??= withConnection(this.pool, async (connection) => {
       const definition = await readDefinition(connection, this.#name, this.#column);
+      await this.#identify(connection, definition);
       // Calls go ahead once the definition is set, and must not overtake those that are waiting here.
       await ensureVersions(connection).finally(() => (this.definition = definition));
       this.#hasVersions = true;
@@ -104,40 +123,82 @@ class PostgresTable implements Table<unknown> {
     return withoutChanges(this.definition, bytes);
   }
 
-  merge(key: string, value: unknown, before?: unknown): unknown {
-    return this.hasRows ? merged(this.definition, key, value, before) : value;
+  get sumMax(): number {
+    const { type, modifier, mayUpdate } = this.definition.value!;
+    if (!mayUpdate) return -1;
+    if (type !== "numeric") return sumsMax[type] ?? -1;
+    const { precision, scale } = digitsOf(modifier);
+    return 10 ** (precision - scale) - 1;
+  }
+
+  setOf(key: string, value: unknown): TableSet<unknown> {
+    return setOf(this, key, value);
+  }
+
+  updated(key: string, value: unknown, before: unknown, readsRow: boolean): Merged<unknown> {
+    return updated(this, key, value, before, readsRow);
+  }
+
+  readValue(merged: unknown): unknown {
+    return readValue(this.definition, merged as Stored);
+  }
+
+  requireDelete(): void {
+    const { mayDelete, sql } = this.definition;
+    if (!mayDelete) refuse(`the role may not delete from ${sql}`);
+  }
+
+  async hasValue(key: string): Promise<boolean> {
+    const values = await this.load([key]).catch((cause) => {
+      const message = `could not load ${described(key)} of ${this.definition.sql}: ${reasonOf(cause)}`;
+      throw new RingcacheError("FACTORY_FAILED", message, { cause });
+    });
+    if (this.hasRows || values.has(key)) return values.get(key) !== undefined;
+    const message = `${this.definition.sql} has no row ${described(key)}, and a backed column doesn't insert rows`;
+    throw new RingcacheError("KEY_INVALID", message, { cause: missingRow });
   }
 
   async load(keys: string[]): Promise<Map<string, unknown>> {
     await this.prepare(false);
-    const result = await withConnection(this.#pool, (connection) => this.#select(connection, keys));
-    return valuesIn(this.definition, result);
+    const [result, definition] = await withConnection(this.pool, (connection) =>
+      this.#select(connection, keys),
+    );
+    return new Map(
+      textsIn(definition, result)
+        .entries()
+        .map(([key, texts]) => [key, loadedValueOf(definition, texts)]),
+    );
   }
 
   /** Resolves with the keys whose rows differ from their values, through a default, a trigger or a later version. */
   async save(changes: readonly UnsavedChange<unknown>[]): Promise<Set<string>> {
     await this.prepare(true);
-    const saved = await withConnection(this.#pool, async (connection) => {
+    const current = await withConnection(this.pool, async (connection) => {
       await connection.query(beginSql);
       const { sql, value: column } = this.definition;
       const before = await raiseVersions(connection, column ? `${sql}.${column.name}` : sql, changes);
       // From here on, a lock keeps the definition from changing.
-      const current = await this.#select(connection, keysOf(changes));
-      return await commitChanges(connection, this.definition, changes, before, current);
+      const [rows, definition] = await this.#select(connection, keysOf(changes));
+      return await commitChanges(connection, definition, changes, before, rows);
     }).catch((error) => {
-      // The table of versions, or its schema, may have been dropped.
-      if (error?.code === "42P01" || error?.code === "3F000") this.#hasVersions = false;
+      // The table of versions or its schema may have been dropped, or a privilege revoked.
+      if (["42P01", "3F000", "42501"].includes(error?.code)) this.#hasVersions = false;
       throw error;
     });
-    const differs = ({ key, value }: UnsavedChange<unknown>): boolean =>
-      !saved.has(key) || !isDeepStrictEqual(saved.get(key), value);
-    return new Set(keysOf(changes.filter(differs)));
+    return new Set(keysOf(changes)).difference(current);
   }
 
-  async #select(connection: Connection, keys: string[]): Promise<TextResult> {
+  /** Also returns the definition that the rows have. */
+  async #select(connection: Connection, keys: string[]): Promise<[TextResult, Definition]> {
+    if (!this.#identified.has(connection.client)) await this.#identify(connection, this.definition);
     const result = await selectRows(connection, this.definition, keys);
     if (!matches(this.definition, result))
       this.definition = await readDefinition(connection, this.#name, this.#column);
-    return result;
+    return [result, this.definition];
+  }
+
+  async #identify(connection: Connection, { sql, value: column }: Definition): Promise<void> {
+    this.source = `${column ? `${sql}.${column.sql}` : sql} in ${await readDatabase(connection)}`;
+    this.#identified.add(connection.client);
   }
 }

@@ -1,17 +1,29 @@
 /** The statements on the application's table, whose alias is `t`. */
 
-import { isDeepStrictEqual } from "node:util";
 import type { UnsavedChange } from "../../library/backed/options.ts";
-import { parameterOf, refuseColumn } from "./cells.ts";
-import { type Column, type Definition, keyOf } from "./definition.ts";
-import type { Connection, TextResult } from "./pool.ts";
-import { changedIn, type Row, valuesIn } from "./rows.ts";
+import { Origin } from "../../storage/extension.ts";
+import { readsAs, refuseColumn, textIn } from "./cells.ts";
+import type { Column, Definition } from "./definition.ts";
+import type { Connection, TextResult, TextRow } from "./pool.ts";
+import { type Stored, storedOf, textsIn } from "./rows.ts";
 import { pruneVersions } from "./versions.ts";
 
 type Changes = readonly UnsavedChange<unknown>[];
 
-/** The rows that have the same columns. Each has its key, and then the text of these columns. */
+/** A change that the table doesn't have yet. */
+interface Write {
+  readonly key: string;
+  /** Undefined for a delete. */
+  readonly stored: Stored | undefined;
+  /** The row must be deleted first. */
+  readonly replaces: boolean;
+  /** Whether the table should have the row. Undefined if that is unknown. */
+  readonly expectsRow: boolean | undefined;
+}
+
+/** The rows that one statement writes. Each has its key, and then the text of these columns. */
 interface Group {
+  readonly inserts: boolean;
   readonly columns: readonly Column[];
   readonly rows: (string | null)[][];
 }
@@ -30,102 +42,144 @@ export function selectRows(
   return query(`SELECT ${outputOf(definition)} FROM ${from}`, [keys]);
 }
 
-/** Applies the changes that are newer than the versions `before` to their `current` rows, and commits. Resolves with the new values of those keys. */
+/**
+ * Applies the changes that are newer than the versions `before` to their `current` rows, and commits. Resolves with the keys
+ * whose rows now read like their cached values.
+ */
 export async function commitChanges(
   connection: Connection,
   definition: Definition,
   changes: Changes,
   before: ReadonlyMap<string, bigint>,
   current: TextResult,
-): Promise<Map<string, unknown>> {
+): Promise<Set<string>> {
   const { query } = connection;
+  const writes = changes
+    .filter(({ key, version }) => BigInt(version) > before.get(key)!)
+    .map((change) => writeOf(definition, change, before.get(change.key)!));
+  const groups = groupsOf(definition, writes, textsIn(definition, current));
   // A locked row must not hold up the others, and finding it in a batch takes several attempts.
   await query(`SET LOCAL lock_timeout = '${changes.length > 1 ? 100 : 500}ms'`);
-  const isNewer = (key: string, version = "0"): boolean => BigInt(version) > before.get(key)!;
-  const newer = changes.filter(({ key, version }) => isNewer(key, version));
-  const written = newer.filter(({ value }) => value !== undefined);
-  const saved = new Map<string, unknown>();
-  const deleteRows = async (some: Changes): Promise<void> => {
+  const saved = new Map<string, TextRow>();
+  const collect = (result: TextResult): void => {
+    for (const [key, texts] of textsIn(definition, result)) saved.set(key, texts);
+  };
+  const deleteRows = async (some: readonly Write[]): Promise<void> => {
     if (some.length > 0)
       await query(`DELETE FROM ${definition.sql} t WHERE ${hasKey(definition)}`, [keysOf(some)]);
   };
-  await deleteRows(written.filter(({ key, deletedVersion }) => isNewer(key, deletedVersion)));
-  for (const { columns, rows } of groupsOf(definition, written, current)) {
-    const parameters = rows[0]!.map((_, i) => rows.map((row) => row[i]));
-    const result = await query(writeSql(definition, columns), parameters);
-    for (const [key, value] of valuesIn(definition, result)) saved.set(key, value);
+  await deleteRows(writes.filter(({ replaces }) => replaces));
+  for (const group of groups) {
+    const parameters = group.rows[0]!.map((_, i) => group.rows.map((row) => row[i]));
+    collect(await query(writeSql(definition, group), parameters));
   }
   // After the writes, so that a delete doesn't cascade to a row that no longer references it.
-  await deleteRows(newer.filter(({ value }) => value === undefined));
-  const others = newer.filter(({ key }) => !saved.has(key));
-  const found =
-    others.length === 0
-      ? saved
-      : valuesIn(definition, await selectRows(connection, definition, keysOf(others)));
-  for (const { key, value } of others) {
-    if (!reflects(definition, found.get(key), value))
-      throw new Error("a trigger or a policy has skipped the row");
-    saved.set(key, found.get(key));
-  }
+  await deleteRows(writes.filter(({ stored }) => stored === undefined));
+  const others = writes.filter(({ key }) => !saved.has(key));
+  if (others.length > 0) collect(await selectRows(connection, definition, keysOf(others)));
+  if (!others.every(({ key, stored }) => reflects(definition, saved.get(key), stored, stored?.changed ?? [])))
+    throw new Error("a trigger or a policy has skipped the row");
   await pruneVersions(connection);
   await query("COMMIT");
-  return saved;
+  return new Set(keysOf(writes.filter(({ key, stored }) => isCurrent(definition, saved.get(key), stored))));
 }
 
-/** Whether the table's value has the change, although no statement has returned it. */
-function reflects({ value: column }: Definition, found: unknown, value: unknown): boolean {
-  if (column || found === undefined || value === undefined) return isDeepStrictEqual(found, value);
-  return changedIn(value as Row).every((name) =>
-    isDeepStrictEqual((found as Row)[name], (value as Row)[name]),
-  );
+/** Whether a load would return what the cache has. A cleared column is loaded again, which stores a negative entry. */
+function isCurrent(definition: Definition, texts: TextRow | undefined, stored: Stored | undefined): boolean {
+  const names = Object.keys(stored?.cells ?? {});
+  const { columns, value: column } = definition;
+  const hasColumns = names.length === columns.size && names.every((name) => columns.has(name));
+  const isComplete = stored === undefined || (column ? !isCleared(definition, stored) : hasColumns);
+  return isComplete && reflects(definition, texts, stored, names);
 }
 
-export function keysOf(changes: Changes): string[] {
+/** `previous` is the version of the key's last save. */
+function writeOf(definition: Definition, change: UnsavedChange<unknown>, previous: bigint): Write {
+  const { key, value, bytes, origin, firstVersion, deletedVersion = "0" } = change;
+  const isDelete = value === undefined && bytes === undefined;
+  const stored = isDelete ? undefined : storedOf(definition, value, bytes);
+  const replaces = !isDelete && BigInt(deletedVersion) > previous;
+  const write = { key, stored, replaces };
+  if (replaces) return { ...write, expectsRow: false };
+  // One of the entry's earlier writes has been saved, so its origin is outdated.
+  if (firstVersion !== undefined && previous >= BigInt(firstVersion))
+    return { ...write, expectsRow: previous > BigInt(deletedVersion) };
+  if (!origin) return { ...write, expectsRow: undefined };
+  // A column is written only after its row has been found, even if it had no value.
+  return { ...write, expectsRow: origin === Origin.value || definition.value !== undefined };
+}
+
+/** Whether the column that is the value has been set to NULL. */
+function isCleared({ value: column }: Definition, stored: Stored | undefined): boolean {
+  return column !== undefined && stored?.cellOf(column.name) === null;
+}
+
+/** Whether the table's row has the stored row's cells in these columns. */
+function reflects(
+  definition: Definition,
+  texts: TextRow | undefined,
+  stored: Stored | undefined,
+  names: readonly string[],
+): boolean {
+  if (texts === undefined) return stored === undefined || isCleared(definition, stored);
+  if (stored === undefined) return false;
+  return names.every((name) => {
+    const [column, cell] = [definition.columns.get(name), stored.cellOf(name)];
+    return column === undefined || (cell !== undefined && readsAs(definition, column, texts[name]!, cell));
+  });
+}
+
+export function keysOf(changes: readonly { readonly key: string }[]): string[] {
   return changes.map(({ key }) => key);
 }
 
 /** The group with the fewest columns comes first, because a row with more may reference its rows. */
-function groupsOf(definition: Definition, changes: Changes, current: TextResult): Group[] {
-  const writable = [...definition.columns.values()].filter(({ isWritable }) => isWritable);
-  const texts = new Map(current.rows.map((row) => [keyOf(definition, row[definition.key.name]!), row]));
+function groupsOf(
+  definition: Definition,
+  writes: readonly Write[],
+  current: ReadonlyMap<string, TextRow>,
+): Group[] {
+  const writable = [...definition.columns.values()].filter(
+    (one) => !one.isGenerated && one !== definition.key,
+  );
   const groups = new Map<string, Group>();
-  for (const { key, value } of changes) {
-    const row = definition.value ? { [definition.value.name]: value } : (value as Row);
-    const changed = changedIn(row);
-    const given = writable.filter(({ name }) => Object.hasOwn(row, name));
+  for (const { key, stored, replaces, expectsRow } of writes) {
+    const texts = replaces ? undefined : current.get(key);
+    const inserts = texts === undefined;
+    if (stored === undefined || (inserts && isCleared(definition, stored))) continue;
+    if (expectsRow === inserts)
+      throw new Error(`another program has ${inserts ? "deleted" : "inserted"} the row since it was loaded`);
+    const { changed } = stored;
+    const given = writable.filter(({ name }) => stored.cellOf(name) !== undefined);
     // An unknown column has been dropped, unless the row lacks one that may be its new name.
     const unknown = changed.find((name) => !definition.columns.has(name));
     if (unknown !== undefined && given.length < writable.length) refuseColumn(definition, unknown);
-    const columns = texts.has(key) ? given.filter(({ name }) => changed.includes(name)) : given;
-    const id = columns.map(({ sql }) => sql).join();
-    const group = groups.get(id) ?? { columns, rows: [] };
-    const textIn = (one: Column) => parameterOf(definition, one, row[one.name], texts.get(key)?.[one.name]);
-    group.rows.push([key, ...columns.map(textIn)]);
+    const textFor = (column: Column): string | null => textIn(column, stored.cellOf(column.name)!);
+    const columns = given.filter((column) => {
+      const { name, mayInsert, mayUpdate } = column;
+      if (inserts) return changed.includes(name) || (expectsRow === undefined && mayInsert);
+      // An earlier save may have inserted a column that the role can't update.
+      return changed.includes(name) && (mayUpdate || !reflects(definition, texts, stored, [name]));
+    });
+    if (columns.length === 0 && !inserts) continue;
+    const id = `${inserts}${columns.map(({ sql }) => sql)}`;
+    const group = groups.get(id) ?? { inserts, columns, rows: [] };
+    group.rows.push([key, ...columns.map(textFor)]);
     groups.set(id, group);
   }
-  return [...groups.values()].sort((a, b) => a.columns.length - b.columns.length);
+  return [...groups.values()].sort((a, b) => a.columns.length - b.columns.length || +b.inserts - +a.inserts);
 }
 
-/**
- * Takes an array for the keys and for each column, and returns the resulting rows. `INSERT … ON CONFLICT` won't do, because it
- * refuses an omitted `NOT NULL` column even for an existing row.
- */
-function writeSql(definition: Definition, columns: readonly Column[]): string {
+/** Takes an array for the keys and for each column, and returns the resulting rows. */
+function writeSql(definition: Definition, { inserts, columns }: Group): string {
   const { sql, key } = definition;
   const all = [key, ...columns];
-  const output = outputOf(definition);
+  const source = `unnest(${all.map((_, i) => `$${i + 1}::text[]`)}) c (${all.map((_, i) => `c${i}`)})`;
   const values = all.map(({ type }, i) => `c.c${i}::${type}`);
-  const isRow = `t.${key.sql} = ${values[0]}`;
-  const assignments = columns.map((column, i) => `${column.sql} = ${values[i + 1]}`);
-  const existing =
-    columns.length === 0
-      ? `SELECT ${output} FROM ${sql} t, c WHERE ${isRow}`
-      : `UPDATE ${sql} t SET ${assignments} FROM c WHERE ${isRow} RETURNING ${output}`;
-  return `WITH c (${all.map((_, i) => `c${i}`)}) AS (SELECT * FROM unnest(${all.map((_, i) => `$${i + 1}::text[]`)})),
-    existing AS (${existing}),
-    added AS (INSERT INTO ${sql} AS t (${all.map((column) => column.sql)}) OVERRIDING SYSTEM VALUE SELECT ${values} FROM c
-      WHERE NOT EXISTS (SELECT FROM ${sql} t WHERE ${isRow}) RETURNING ${output})
-    SELECT * FROM existing UNION ALL SELECT * FROM added`;
+  const write = inserts
+    ? `INSERT INTO ${sql} AS t (${all.map((one) => one.sql)}) OVERRIDING SYSTEM VALUE SELECT ${values} FROM ${source}`
+    : `UPDATE ${sql} t SET ${columns.map((one, i) => `${one.sql} = ${values[i + 1]}`)} FROM ${source} WHERE t.${key.sql} = ${values[0]}`;
+  return `${write} RETURNING ${outputOf(definition)}`;
 }
 
 function hasKey({ key }: Definition): string {

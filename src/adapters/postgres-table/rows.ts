@@ -2,72 +2,98 @@
  * The stored form of a row: the table's `mark`, a line that lists the columns which have changed since the row was last saved, and
  * its cells. A save writes only those columns, so it undoes no change that a trigger or another program has made to the others.
  */
-import { isDeepStrictEqual } from "node:util";
 import { RingcacheError } from "../../base/errors.ts";
-import { described, isPlainObject } from "../../config/options.ts";
 import { jsonSerializer, type Serializer } from "../../library/encoding/serializers.ts";
-import { type Cell, cellOf, isObject, parameterOf, refuse, refuseColumn, valueIn } from "./cells.ts";
-import { type Column, type Definition, keyOf } from "./definition.ts";
+import { type Cell, givenOf, holds, isObject, parsed, valueIn } from "./cells.ts";
+import { type Definition, keyOf } from "./definition.ts";
 import type { TextResult, TextRow } from "./pool.ts";
 
 export type Row = Record<string, unknown>;
 
-interface Stored {
+/** If one column is the value, it is the only cell. */
+export class Stored {
   readonly cells: Readonly<Record<string, Cell>>;
   readonly changed: readonly string[];
+
+  constructor(cells: Stored["cells"], changed: Stored["changed"]) {
+    this.cells = cells;
+    this.changed = changed;
+  }
+
+  cellOf(name: string): Cell | undefined {
+    return Object.hasOwn(this.cells, name) ? this.cells[name] : undefined;
+  }
 }
 
-/** The stored row from which a value derives. A loaded one has none. */
-const bases = new WeakMap<object, Stored>();
+/** The stored row from which a row was read. */
+export const bases: WeakMap<object, Stored> = new WeakMap();
 
-/** Its `encode` throws FIELD_INVALID. A primitive value of one column is plain JSON, so that its owner can increment it. */
+/** `encode` takes a {@link Stored}, or a value that was read. A primitive cell of one column is plain JSON, so that its owner can increment it. */
 export function serializerOf(table: { readonly definition: Definition }): Serializer<unknown> {
-  /** Columns of cached rows that the definition lacks, because they have been added or dropped since. */
-  const cachedNames = new Set<string>();
   return {
     encode(value) {
       const { definition } = table;
-      const row = definition.value ? { [definition.value.name]: value } : (value as Row);
-      const cells = { ...row } as Record<string, Cell>;
-      for (const name of Object.keys(cells)) {
-        if (!definition.columns.has(name) && !cachedNames.has(name)) refuseColumn(definition, name);
-        cells[name] = cellOf(definition, name, row[name]);
-      }
-      if (definition.value && !isObject(cells[definition.value.name]))
-        return jsonSerializer.encode(cells[definition.value.name]);
-      const base = bases.get(row);
-      const isChanged = (name: string): boolean =>
-        base !== undefined &&
-        (base.changed.includes(name) || !isDeepStrictEqual(base.cells[name], cells[name]));
-      return bytesOf(definition, Object.keys(cells).filter(isChanged), jsonSerializer.encode(cells));
+      const { value: column } = definition;
+      // A loaded value is never saved, so it needs no text.
+      if (column && !isObject(value)) return jsonSerializer.encode(value);
+      const { cells, changed } = value instanceof Stored ? value : storedOf(definition, value);
+      if (column && !isObject(cells[column.name])) return jsonSerializer.encode(cells[column.name]);
+      return bytesOf(definition, changed, jsonSerializer.encode(cells));
     },
-    decode(bytes) {
-      const { definition } = table;
-      const { mark, value: column } = definition;
-      if (mark.compare(bytes, 0, Math.min(mark.length, bytes.length)) !== 0)
-        return primitiveIn(definition, bytes);
-      const cellsAt = bytes.indexOf("\n", mark.length) + 1;
-      const cells = jsonSerializer.decode(bytes.subarray(cellsAt)) as Stored["cells"];
-      const row: Row = { ...cells };
-      for (const name of Object.keys(row)) {
-        if (!definition.columns.has(name)) cachedNames.add(name);
-        row[name] = valueIn(definition, cells[name]!);
-      }
-      bases.set(row, { cells, changed: JSON.parse(bytes.toString("utf8", mark.length, cellsAt)) });
-      return column ? row[column.name] : row;
-    },
+    decode: (bytes) => readValue(table.definition, storedIn(table.definition, bytes)),
   };
+}
+
+/** What a reader gets. NULL in a column that is the value counts as no value. */
+export function readValue(definition: Definition, stored: Stored): unknown {
+  const { cells } = stored;
+  if (definition.value) return valueIn(definition, cells[definition.value.name]!) ?? undefined;
+  const row: Row = { ...cells };
+  for (const name of Object.keys(row)) row[name] = valueIn(definition, cells[name]!);
+  bases.set(row, stored);
+  return row;
+}
+
+/** The stored form of a value that was read. A wrapper around `load` or `save` may have changed it since. */
+export function storedOf(definition: Definition, value: unknown, from?: Buffer): Stored {
+  const row = definition.value ? { [definition.value.name]: value ?? null } : (value as Row);
+  const base = bases.get(row) ?? (from && storedIn(definition, from));
+  const changed = new Set(base?.changed);
+  const cells = { ...row } as Record<string, Cell>;
+  for (const name of Object.keys(cells)) {
+    let cell = base?.cellOf(name);
+    if (cell === undefined || !isUnchanged(definition, name, cell, row[name])) {
+      const given = givenOf(definition, name, row[name]);
+      cell = given.cell === undefined ? given.text! : given.cell;
+      changed.add(name);
+    }
+    cells[name] = cell;
+  }
+  return new Stored(cells, [...changed]);
+}
+
+/** The definition may lack the column, if that has been added or dropped since. */
+export function isUnchanged(definition: Definition, name: string, cell: Cell, value: unknown): boolean {
+  return holds(definition, definition.columns.get(name)?.type ?? "text", cell, { value });
+}
+
+function storedIn({ value: column, mark, sql }: Definition, bytes: Buffer): Stored {
+  if (mark.compare(bytes, 0, Math.min(mark.length, bytes.length)) === 0) {
+    const cellsAt = bytes.indexOf("\n", mark.length) + 1;
+    const cells = jsonSerializer.decode(bytes.subarray(cellsAt)) as Stored["cells"];
+    return new Stored(
+      cells,
+      column ? [column.name] : JSON.parse(bytes.toString("utf8", mark.length, cellsAt)),
+    );
+  }
+  const cell = column && bytes[0] !== mark[0] ? jsonSerializer.decode(bytes) : {};
+  if (!isObject(cell)) return new Stored({ [column!.name]: cell as Cell }, [column!.name]);
+  const message = `an entry of this backed cache isn't from ${sql} of this database: give each table its own name, and each database its own cluster, or call clear()`;
+  throw new RingcacheError("VALUE_UNDECODABLE", message);
 }
 
 function bytesOf({ mark }: Definition, changed: readonly string[], cells: Uint8Array): Buffer {
   return Buffer.concat([mark, Buffer.from(`${JSON.stringify(changed)}\n`), cells]);
-}
-
-function primitiveIn({ value: column, mark, sql }: Definition, bytes: Buffer): unknown {
-  const value = column && bytes[0] !== mark[0] ? jsonSerializer.decode(bytes) : {};
-  if (!isObject(value)) return value;
-  const message = `an entry of this backed cache isn't from ${sql} of this database: give each table its own name, and each database its own cluster, or call clear()`;
-  throw new RingcacheError("VALUE_UNDECODABLE", message);
 }
 
 /** The stored row without its list of changed columns. */
@@ -77,43 +103,17 @@ export function withoutChanges(definition: Definition, bytes: Buffer): Buffer {
   return bytesOf(definition, [], bytes.subarray(bytes.indexOf("\n", mark.length) + 1));
 }
 
-export function changedIn(row: Row): readonly string[] {
-  return bases.get(row)?.changed ?? Object.keys(row);
+/** A query's rows, by key. */
+export function textsIn(definition: Definition, { rows }: TextResult): Map<string, TextRow> {
+  return new Map(rows.map((texts) => [keyOf(definition, texts[definition.key.name]!), texts]));
 }
 
-/** The row that results from writing `value`. Throws FIELD_INVALID. */
-export function merged(definition: Definition, key: string, value: unknown, before: unknown): Row {
-  if (!isPlainObject(value))
-    refuse(`a value must be a plain object with the row's columns, not ${described(value)}`);
-  const given = parameterOf(definition, definition.key, (value as Row)[definition.key.name] ?? null);
-  if (given !== null && given !== key && keyOf(definition, given) !== key)
-    refuse(`the row for ${described(key)} of ${definition.sql} has another key: ${described(given)}`);
-  const { cells = {}, changed = [] } = bases.get(before as object) ?? {};
-  const row: Row = { ...cells, ...value };
-  for (const name of Object.keys(row)) {
-    if ((value as Row)[name] !== undefined) continue;
-    if (Object.hasOwn(cells, name)) row[name] = valueIn(definition, cells[name]!);
-    else delete row[name];
-  }
-  // The value of a `set` lists all its columns, so they are written even if they equal the cached ones.
-  bases.set(row, { cells, changed: changed.concat(bases.get(value)?.changed ?? []) });
+/** The value of a loaded row. */
+export function loadedValueOf(definition: Definition, texts: TextRow): unknown {
+  const { columns, value: only } = definition;
+  if (only) return parsed(definition, only, texts[only.name]!)[1] ?? undefined;
+  const [cells, row]: [Record<string, Cell>, Row] = [{ ...texts }, { ...texts }];
+  for (const [name, column] of columns) [cells[name], row[name]] = parsed(definition, column, texts[name]!);
+  bases.set(row, new Stored(cells, []));
   return row;
-}
-
-/** The values of a query's rows, by key. */
-export function valuesIn(definition: Definition, { rows, fields }: TextResult): Map<string, unknown> {
-  const { key, value: column } = definition;
-  const valueOfRow = (texts: TextRow): unknown => {
-    const row: Row = { ...texts };
-    for (const { name, dataTypeID } of fields)
-      if (texts[name] !== null) row[name] = valueIn(definition, [dataTypeID, texts[name]!]);
-    return column ? (counterIn(column, texts[column.name]) ?? row[column.name] ?? undefined) : row;
-  };
-  return new Map(rows.map((texts) => [keyOf(definition, texts[key.name]!), valueOfRow(texts)]));
-}
-
-/** `pg` returns these types as strings, which `increment` can't add to. */
-function counterIn({ type }: Column, text: string | null | undefined): number | undefined {
-  const isInteger = (type === "bigint" || type === "numeric") && /^-?\d+$/.test(text ?? "");
-  return isInteger && Number.isSafeInteger(Number(text)) ? Number(text) : undefined;
 }

@@ -38,7 +38,8 @@ export async function ensureVersions({ query }: Connection): Promise<void> {
     // `IF NOT EXISTS` fails if another session creates the same object concurrently.
     if (await isMissing()) throw error;
   }
-  await query(`UPDATE ${versions} SET version = version WHERE false`);
+  await query(`INSERT INTO ${versions} SELECT * FROM ${versions} WHERE false;
+    UPDATE ${versions} SET version = version WHERE false; DELETE FROM ${versions} WHERE false`);
 }
 
 /**

@@ -155,7 +155,8 @@ export const operationFields = {
   endTurn: { ticket: "number", ...version },
   /** `expiry` is a write time that this write's must exceed. */
   putUnsaved: putInTurn,
-  addUnsaved: { delta: "number" },
+  /** `sumMax` limits the sum's absolute value. */
+  addUnsaved: { delta: "number", sumMax: "number?" },
   claimUnsaved: {
     flags,
     ownershipEpoch: "number",

@@ -69,6 +69,8 @@ export interface KeyspaceHost {
   isUnsavedFilling?(): boolean;
   /** The write time of an unsaved entry, which exceeds `afterUs`: see `WriteClock`. */
   nextWriteUs?(afterUs: number): number;
+  /** Whether unsaved entries record their `Origin`, which needs feature level 11. */
+  recordsOrigins?(): boolean;
   /** Whether the whole cluster is stopping, or may yield to another. */
   mayLoseEntries?(): boolean;
 }

@@ -16,7 +16,7 @@
 import { invariant } from "../../base/invariant.ts";
 import type { Listing, UnsavedList } from "../../storage/backed/unsaved-index.ts";
 import { backedNameOf } from "../../storage/databases.ts";
-import { Flag, givenFlags, noExtension } from "../../storage/extension.ts";
+import { type Extension, Flag, givenFlags, noExtension, Origin } from "../../storage/extension.ts";
 import { smallIntegerAt } from "../../storage/integer.ts";
 import { type Key, keyOf, spanOf } from "../../storage/span.ts";
 import { At } from "../arguments/fields.ts";
@@ -100,13 +100,15 @@ function storeUnsaved(
       notice: PutNotice.full,
       sum,
     });
+  const writtenUs = host?.nextWriteUs?.(afterUs) ?? 0;
   const extension = {
     ...noExtension,
+    ...(host?.recordsOrigins?.() === true && originOf(before, writtenUs)),
     storedAtMs: listing?.sinceMs ?? Math.floor(keyspace.nowMs),
     // These two stay the same when the entry is marked as saved, so a save doesn't conflict with an update.
     writtenTokenEpoch: tokenEpoch,
     writtenAt: lsn,
-    writtenUs: host?.nextWriteUs?.(afterUs) ?? 0,
+    writtenUs,
     deletedUs: replaced?.extension[isNegative(replaced) ? "writtenUs" : "deletedUs"] ?? 0,
     plainBytes,
     tags: [unrestorableTagBytes],
@@ -115,6 +117,15 @@ function storeUnsaved(
   keyspace.setFlagged(key, flaggedBytes((flags & givenFlags) | Flag.unsaved, extension, value), 0);
   const [notice, times] = [noticeOf(keyspace), timesTuple.encode(extension)];
   return putTuple.encode({ isStored: 1, tokenEpoch, lsn, isContended: 0, notice, sum: sum ?? 0, times });
+}
+
+/** Further writes keep the origin, except from a stale entry: the database may have taken later writes than that one. */
+function originOf(before: Entry | undefined, writtenUs: number): Pick<Extension, "firstUs" | "origin"> {
+  if (before === undefined || before.isStale) return { firstUs: writtenUs, origin: Origin.unknown };
+  if ((before.flags & Flag.unsaved) === 0)
+    return { firstUs: writtenUs, origin: isNegative(before) ? Origin.absence : Origin.value };
+  const { firstUs, origin } = before.extension;
+  return { firstUs: firstUs || writtenUs, origin };
 }
 
 function noticeOf({ host }: Keyspace): number {
@@ -164,8 +175,8 @@ export const putUnsaved: Execute<"putUnsaved"> = (keyspace, request) =>
   ((request.flags & PutFlag.ifVersion) === 0 ? put : conditionalPut)(keyspace, request);
 
 /**
- * Adds `delta` to a loaded entry that has decimal digits or no value. For any other entry, and while updates take turns
- * at the key, it stores nothing, and the caller falls back to an update.
+ * Adds `delta` to a loaded entry that has decimal digits. For any other entry, for a sum that is too large, and while
+ * updates take turns at the key, it stores nothing, and the caller falls back to an update.
  */
 export const addUnsaved: Execute<"addUnsaved"> = (keyspace, { keys, numbers }) => {
   const key = keys[0]!;
@@ -173,9 +184,9 @@ export const addUnsaved: Execute<"addUnsaved"> = (keyspace, { keys, numbers }) =
   const hasTurn = !keyspace.turns.isEmpty && keyspace.turns.holderOf(nameOf(key)) !== noTicket;
   if (before === undefined || before.isStale || before.isOpaque || hasTurn) return notStored;
   const { stored } = before;
-  const sum =
-    (isNegative(before) ? 0 : smallIntegerAt(stored, 0, stored.length)) + numbers[At.addUnsaved.delta]!;
-  if (!Number.isSafeInteger(sum)) return notStored;
+  const sum = smallIntegerAt(stored, 0, stored.length) + numbers[At.addUnsaved.delta]!;
+  if (!Number.isSafeInteger(sum) || Math.abs(sum) > (numbers[At.addUnsaved.sumMax] ?? Infinity))
+    return notStored;
   return storeUnsaved(keyspace, key, before, { value: Buffer.from(`${sum}`), sum });
 };
 

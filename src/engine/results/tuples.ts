@@ -101,10 +101,13 @@ export const nearestTuple = tupleCodec<NearestExpiries>()(
 export interface WriteTimes {
   readonly writtenUs: number;
   readonly deletedUs: number;
+  /** These two are absent below feature level 11. */
+  readonly firstUs?: number | undefined;
+  readonly origin?: number | undefined;
 }
 export const timesTuple = tupleCodec<WriteTimes>()(
-  (f) => [f.writtenUs, f.deletedUs],
-  ([writtenUs, deletedUs]) => ({ writtenUs, deletedUs }),
+  (f) => (f.firstUs ? [f.writtenUs, f.deletedUs, f.firstUs, f.origin] : [f.writtenUs, f.deletedUs]),
+  ([writtenUs, deletedUs, firstUs, origin]) => ({ writtenUs, deletedUs, firstUs, origin }),
 );
 
 interface PutFields {

@@ -2,20 +2,13 @@
  * A cache that reads through to the application's `load`, and writes behind to its `save`. This file checks arguments
  * and orders the calls of a key. `Loader` loads misses, `Writer` stores unsaved entries, and its `Saver` saves them.
  *
- * How a key is written depends on `rules.table`:
- *
- * - *No table.* `set` and `delete` replace the whole value in one request.
- * - *A table with one column as the value.* Likewise, but a call first waits until the table's definition has been
- *   read, and a write that doesn't fit is repeated once with a fresh definition.
- * - *A table of rows* (`hasRows`). In addition, a write keeps the columns that its value omits. So `set` is a
- *   read-modify-write, and later reads and updates of the key wait for it. A saved row that was cached with other
- *   columns than the table's is loaded again.
+ * Without a table, `set` and `delete` replace the whole value in one request. With one, a call first waits until the table's
+ * definition has been read, and `TableWrites` makes the writes.
  */
 import { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { keptAlive } from "../../base/runtime.ts";
 import { described, refuseExtra, requireFunction, requireIterable } from "../../config/options.ts";
-import type { Encoded } from "../encoding/codec.ts";
 import { Results, requireComplete } from "../encoding/results.ts";
 import { jsonSerializer } from "../encoding/serializers.ts";
 import { type CallOptions, checkCall } from "../options/calls.ts";
@@ -30,8 +23,8 @@ import { Updates } from "../updates/updates.ts";
 import { BackedScope } from "./backed-scope.ts";
 import { clear, discardsWith, type ForgetOptions, forget } from "./dropping.ts";
 import { absent, Loader } from "./loader.ts";
-import { merging, otherColumns } from "./merging.ts";
 import { type BackedCacheOptions, type BackedKey, backedRulesOf, fullNameOf, refuseSave } from "./options.ts";
+import { TableWrites } from "./table-writes.ts";
 import { Writer } from "./writer.ts";
 
 /** Names the `Cache` method that returns a {@link BackedCache}. Shared by all copies of this package. */
@@ -59,6 +52,8 @@ export class BackedCache<V = unknown> {
   readonly #loader: Loader<V>;
   /** Undefined without `save`. */
   readonly #writer: Writer<V> | undefined;
+  /** Undefined without `save` or a table. */
+  readonly #tableWrites: TableWrites<V> | undefined;
   readonly #updates: Pick<Updates<V>, "update">;
 
   static {
@@ -82,16 +77,17 @@ export class BackedCache<V = unknown> {
     const scope = new BackedScope(parent, fullNameOf(parent.prefix, name), backedRulesOf(options));
     this.#scope = scope;
     this.#loader = new Loader(scope);
-    this.#writer = scope.rules.isReadOnly ? undefined : new Writer(scope);
+    const writer = scope.rules.isReadOnly ? undefined : new Writer(scope);
+    this.#writer = writer;
+    const { table } = scope.rules;
+    this.#tableWrites = table && writer && new TableWrites(scope, table, this.#loader, writer);
     this.#updates = new Updates(scope, {
-      load: async (key, call) => {
-        const { storeError } = await scope.within(this.#loader.load([key])[0]!, call);
-        if (storeError !== undefined) throw storeError;
-      },
-      asSaved: (bytes) => scope.rules.table?.asSaved(bytes) ?? bytes,
+      confirmsAbsence: false,
+      load: (key, _, call) => this.#loader.cache(key, call),
+      asSaved: (bytes) => bytes,
       store: (key, encoded, put, call) => {
-        invariant(this.#writer !== undefined, "an update has reached a read-only backed cache");
-        return this.#writer.store(key, encoded, put, call);
+        invariant(writer !== undefined, "an update has reached a read-only backed cache");
+        return writer.store(key, encoded, put, call);
       },
     });
   }
@@ -138,14 +134,10 @@ export class BackedCache<V = unknown> {
    */
   async set(key: BackedKey, value: V, call?: CallOptions): Promise<void> {
     checkCall(call, "set");
-    const { codec, rules } = this.#scope;
-    const { table } = rules;
     await this.#writeBeforeClose(key, call, (name, writer) => {
-      const encoded = codec.encode(table === undefined ? value : table.merge(name, value));
-      const store = (rest?: Limits): Promise<void> =>
-        table?.hasRows === true
-          ? this.#setRow(name, encoded, writer, rest)
-          : writer.replace(name, encoded, rest);
+      if (this.#tableWrites !== undefined) return this.#tableWrites.set(name, value, call);
+      const encoded = this.#scope.codec.encode(value);
+      const store = (rest?: Limits): Promise<void> => writer.replace(name, encoded, rest);
       return this.#scope.inOrder("write", name, call, store, encoded.bytes.length);
     });
   }
@@ -153,8 +145,12 @@ export class BackedCache<V = unknown> {
   /** Deletes the value. `save` gets a change that has no `value`. */
   async delete(key: BackedKey, call?: CallOptions): Promise<void> {
     checkCall(call, "delete");
-    await this.#writeBeforeClose(key, call, (name, writer) =>
-      this.#scope.inOrder("write", name, call, (rest) => writer.replace(name, absent, rest)),
+    await this.#writeBeforeClose(
+      key,
+      call,
+      (name, writer) =>
+        this.#tableWrites?.delete(name, call) ??
+        this.#scope.inOrder("write", name, call, (rest) => writer.replace(name, absent, rest)),
     );
   }
 
@@ -195,16 +191,19 @@ export class BackedCache<V = unknown> {
       throw new RingcacheError("FIELD_INVALID", "increment needs the option column of postgresTable");
     // The owner can add only to a value that is stored as decimal digits. Any other takes an update.
     const storesDigits = codec.serializer === jsonSerializer || rules.table !== undefined;
+    let total = 0;
     const add = (value: unknown = 0): V => {
-      const total = (value as number) + by;
+      total = (value as number) + by;
       if (Number.isSafeInteger(value) && Number.isSafeInteger(total)) return total as V;
       const message = `can't add ${by} to ${described(value)}, the value of ${described(String(key))}: both it and the sum must be safe integers`;
       throw new RingcacheError("FIELD_INVALID", message);
     };
-    return await this.#write(key, call, async (name, writer) =>
+    return await this.#write(key, call, (name, writer) =>
       this.#scope.inOrder("increment", name, call, async (rest) => {
+        const earlier = this.#earlierSet(name);
+        if (earlier !== undefined) await earlier;
         const sum = storesDigits ? await writer.add(name, by, rest) : undefined;
-        return sum ?? ((await this.#update(name, add, rest)) as number);
+        return sum ?? (await this.#update(name, add, rest).then(() => total));
       }),
     );
   }
@@ -230,6 +229,8 @@ export class BackedCache<V = unknown> {
   async clear(options: ForgetOptions = {}): Promise<void> {
     const discards = discardsWith(options, "clear");
     const scope = this.#scope;
+    const checking = this.#refuseOtherSource(options);
+    if (checking !== undefined) await checking;
     await scope.order.run(
       { access: "write", target: { prefix: scope.prefix }, limits: options },
       (rest = {}) => clear(scope, this.#writer?.saver, discards, rest),
@@ -255,7 +256,7 @@ export class BackedCache<V = unknown> {
     const { saver } = this.#writer ?? refuseSave();
     const timeoutMs = scope.timeoutMsOf(limit);
     await keptAlive(scope.host.runtime, scope.joined(limit));
-    if (!isAll) await this.#prepare("write", limit);
+    await (isAll ? this.#refuseOtherSource(limit) : this.#prepare("write", limit));
     const saving = isAll ? saver.flush(timeoutMs) : saver.flushKey(scope.nameOf(key!), timeoutMs);
     await scope.within(saving, limit?.signal && { signal: limit.signal }, "unknown");
   }
@@ -265,8 +266,16 @@ export class BackedCache<V = unknown> {
    * synchronously.
    */
   #prepare(access: "read" | "write", call: CallOptions | undefined): Promise<unknown> | undefined {
-    const preparing = this.#scope.rules.table?.prepare(access === "write");
+    const preparing = this.#scope.sourceCheck?.prepare(access === "write");
     return preparing && this.#scope.within(preparing, call);
+  }
+
+  /** For the calls that may work without the database. */
+  #refuseOtherSource(call: CallOptions | undefined): Promise<unknown> | undefined {
+    const scope = this.#scope;
+    return this.#prepare("read", { timeout: scope.timeoutMsOf(call) / 1_000 })?.catch((error) => {
+      if (scope.sourceCheck!.isRefused) throw error;
+    });
   }
 
   /** Like `#write`, but `close` waits for the write, even while the write is still waiting for the table's definition. */
@@ -295,75 +304,36 @@ export class BackedCache<V = unknown> {
     const { table } = scope.rules;
     if (table === undefined) return write(scope.nameOf(key), writer);
     const attempt = (): Promise<T> => write(scope.nameOf(key), writer);
-    // A value that doesn't fit may have a column that has just been added. Later writes wait for the same refresh, and
-    // so keep their order.
-    const refreshAndRetry = (error: unknown): Promise<T> => {
-      if (Object(error).code !== "FIELD_INVALID") throw error;
-      return scope.within(table.refresh(), call).then(attempt);
-    };
     const start = (): Promise<T> => {
       try {
-        return attempt().catch(refreshAndRetry);
+        return attempt();
       } catch (error) {
-        return refreshAndRetry(error);
+        // Later writes wait for the same refresh, and so keep their order.
+        return scope.refreshed(error, call).then(attempt);
       }
     };
     return this.#prepare("write", call)?.then(start) ?? start();
   }
 
-  /**
-   * Merges a row into the cached one, which keeps the columns that the row omits and that this process may not even
-   * know. Once a later `delete` of the key has begun (`successor`), the row is no longer written, because it would undo
-   * that `delete`.
-   */
-  #setRow(name: string, encoded: Encoded, writer: Writer<V>, call: CallOptions | undefined): Promise<void> {
-    const { codec, rules } = this.#scope;
-    const row = codec.decodeRetained(encoded.bytes, name);
-    return writer.inSequence(name, false, async (sequence) => {
-      // A complete row needs no load. If the cache has no entry either, there is nothing to merge with.
-      const mayInsert = sequence.successor === undefined && rules.table!.hasColumnsOf(row);
-      if (mayInsert && (await writer.store(name, encoded, { if: "absent" }, call, sequence)).stored)
-        return true;
-      const next: Next<V> = () => (sequence.successor === undefined ? row : undefined);
-      return (await this.#update(name, next, call)) !== undefined;
-    });
-  }
-
-  /**
-   * A cached row with other columns than the table's is forgotten and loaded again. An unsaved row can't be, so the
-   * retry takes any columns.
-   */
   #update(name: string, next: Next<V>, limits: Limits | undefined): Promise<V | undefined> {
+    if (this.#tableWrites !== undefined) return this.#tableWrites.update(name, next, limits);
     const { leftMs, ...call } = limits ?? {};
-    const { host, rules } = this.#scope;
-    const { table } = rules;
-    if (table?.hasRows !== true)
-      return keptAlive(host.runtime, this.#updates.update(name, next, call, leftMs));
-    const update = (columns: "current" | "any"): Promise<V | undefined> =>
-      keptAlive(
-        host.runtime,
-        this.#updates.update(name, merging(table, name, next, columns === "current"), call, leftMs),
-      );
-    return update("current").catch(async (error) => {
-      if (error !== otherColumns) throw error;
-      await forget(this.#scope, name, false, call);
-      return await update("any");
-    });
+    return keptAlive(this.#scope.host.runtime, this.#updates.update(name, next, call, leftMs));
   }
 
   /**
-   * Settles with the key's unfinished `set` and `delete` calls, if any. A `set` of a row takes several requests, which
+   * Settles with the key's unfinished `set` and `delete` calls, if any. With a table, a `set` takes several requests, which
    * later calls must not overtake.
    */
   #earlierSet(name: string): Promise<unknown> | undefined {
-    return this.#scope.rules.table?.hasRows === true ? this.#writer?.pending(name) : undefined;
+    return this.#tableWrites && this.#writer!.pending(name);
   }
 
   /** Undefined for a miss. A saved row that was cached before its table gained or lost a column is dropped. */
   async #read(name: string, call: CallOptions | undefined): Promise<V | Negative | undefined> {
     const scope = this.#scope;
-    // A waiting `set` of a row must have begun before `#earlierSet` can see it.
-    if (scope.rules.table?.hasRows === true && scope.mustWait("read", name))
+    // A waiting `set` must have begun before `#earlierSet` can see it.
+    if (this.#tableWrites !== undefined && scope.mustWait("read", name))
       await scope.inOrder("read", name, call, () => {});
     const earlier = this.#earlierSet(name);
     if (earlier !== undefined) await scope.within(earlier, call);

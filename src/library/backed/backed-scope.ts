@@ -11,10 +11,13 @@ import type { NearValues } from "../near/near-cache.ts";
 import { type CallOptions, timeoutMsOf, unlessAborted } from "../options/calls.ts";
 import { Scope } from "../requests/scope.ts";
 import type { BackedKey, BackedRules } from "./options.ts";
+import { SourceCheck } from "./source-check.ts";
 
 export class BackedScope<V> extends Scope<V> {
   readonly rules: BackedRules<V>;
   readonly keyPrefix: Buffer;
+  /** Undefined without a table. */
+  readonly sourceCheck: SourceCheck | undefined;
 
   /** `name` includes the parent's namespace. The parent's defaults don't apply, nor does its version, which would hide unsaved entries. */
   constructor({ host, codec: parent, policy }: Scope<V>, name: string, rules: BackedRules<V>) {
@@ -31,6 +34,7 @@ export class BackedScope<V> extends Scope<V> {
     });
     this.rules = rules;
     this.keyPrefix = backedPrefixOf(name);
+    this.sourceCheck = table && new SourceCheck(this, table);
   }
 
   /** An eventual near cache could return an older value. */
@@ -56,6 +60,12 @@ export class BackedScope<V> extends Scope<V> {
     };
     const timed = timeout === undefined ? work : raceTimeout(runtime, work, timeoutMsOf(timeout), timeUp);
     return keptAlive(runtime, signal === undefined ? timed : unlessAborted(timed, signal, outcome));
+  }
+
+  /** Reads the table's definition again if a write didn't fit, because a migration may have changed it. Otherwise throws `error`. */
+  refreshed(error: unknown, call: CallOptions | undefined): Promise<unknown> {
+    if (Object(error).code !== "FIELD_INVALID") throw error;
+    return this.within(this.rules.table!.refresh(), call);
   }
 
   timeoutMsOf(call: CallOptions | undefined): number {

@@ -19,10 +19,11 @@ import {
 } from "../../engine/operations/types/loads.ts";
 import { Flag } from "../../storage/extension.ts";
 import type { Encoded } from "../encoding/codec.ts";
+import type { CallOptions } from "../options/calls.ts";
 import type { BackedScope } from "./backed-scope.ts";
 import { changeOf, messageCharsMax, saveChanges } from "./saving.ts";
 
-const loadMsMax = 10_000;
+export const loadMsMax = 10_000;
 /** A caller gives up after waiting for this many loads of others that time out. */
 const awaitedLoadsMax = 3;
 const retryMs = 20;
@@ -69,6 +70,13 @@ export class Loader<V> {
         ? this.#complete([name, loaded], fetched)
         : this.#await(name, loaded, startMs));
     });
+  }
+
+  /** Loads one key for an update, which needs the entry. Rejects if the cache refuses it. */
+  async cache(name: string, call: CallOptions | undefined): Promise<V | undefined> {
+    const { value, storeError } = await this.#scope.within(this.load([name])[0]!, call);
+    if (storeError !== undefined) throw storeError;
+    return value;
   }
 
   async #ask(name: string, waitMs: number): Promise<Loaded> {
@@ -122,7 +130,10 @@ export class Loader<V> {
     if (fromDisk.length > 0) await saveChanges(scope, await Promise.all(fromDisk));
     const names = new Set(grants.map(([name]) => name));
     try {
-      return checked(await scope.rules.load([...names]), names);
+      const values = checked(await scope.rules.load([...names]), names);
+      // The load may have reached another server.
+      if (scope.sourceCheck !== undefined) await scope.sourceCheck.prepare(false);
+      return values;
     } catch (cause) {
       throw new RingcacheError("FACTORY_FAILED", `load of "${scope.namespace}" failed: ${messageOf(cause)}`, {
         cause,

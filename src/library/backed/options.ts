@@ -13,8 +13,14 @@ export interface UnsavedChange<V> {
   readonly value?: V;
   /** The time of the write, as 25 digits. A later write of the key has a greater version, whether compared as text or as a number. */
   readonly version: string;
-  /** @internal Only for a {@link Table}: the version of a delete that this change has replaced. */
-  readonly deletedVersion?: string;
+  /** @internal Only a {@link Table} gets the remaining fields. This is the version of a delete that this change has replaced. */
+  readonly deletedVersion?: string | undefined;
+  /** @internal The version with which the entry became unsaved, from feature level 11 on. */
+  readonly firstVersion?: string | undefined;
+  /** @internal The `Origin` of that version. */
+  readonly origin?: number | undefined;
+  /** @internal The serialized value. */
+  readonly bytes?: Buffer;
 }
 
 /** Safe integers and BigInts stand for their digits. */
@@ -23,14 +29,35 @@ export type BackedKey = string | number | bigint;
 /** @internal Names the option that holds a {@link Table}. Shared by all copies of this package. */
 export const tableOption: unique symbol = Symbol.for("ringcache.table");
 
+/** @internal The `cause` of the error for a write to a column whose row doesn't exist. */
+export const missingRow = "missing row";
+
+/**
+ * @internal The result of a write, in a form that only its table's `serializer` and `readValue` take. It is a promise if the
+ * database must check a value, which may reject with FIELD_INVALID or FACTORY_FAILED.
+ */
+export type Merged<V> = V | Promise<V>;
+
+/** @internal The value of a `set`, as it was at the call. */
+export interface TableSet<V> {
+  readonly sizeBytes: number;
+  /** The result, if it doesn't depend on the key's present value. */
+  readonly whole: V | undefined;
+  /** Throws FIELD_INVALID. */
+  over(before: V | undefined): Merged<V>;
+}
+
 /** @internal What `postgresTable` adds to `load` and `save`. Its `save` resolves with the keys whose rows differ from their values. */
 export interface Table<V> {
-  /** Throws FIELD_INVALID for a value that doesn't fit the table's definition. */
   readonly serializer: Serializer<V>;
   /** The names of the table and of the value's column. */
   readonly id: string;
   /** False if one column is the value. */
   readonly hasRows: boolean;
+  /** Names the table, the column, the database and its server. It changes if the pool reaches another server. */
+  readonly source: string;
+  /** Without {@link hasRows}: up to this absolute value, the column certainly takes an integer. */
+  readonly sumMax: number;
   /** Undefined if the table's definition has been read, which the other members require. */
   prepare(isWrite: boolean): Promise<unknown> | undefined;
   /** Reads the definition again. */
@@ -41,8 +68,15 @@ export interface Table<V> {
   hasColumnsOf(value: V): boolean;
   /** The serialized value of a saved entry, from which an update's changes are counted. */
   asSaved(bytes: Buffer): Buffer;
-  /** The row that results from writing `value`. Throws FIELD_INVALID. */
-  merge(key: string, value: V, before?: V): V;
+  /** This and the next two throw FIELD_INVALID for a write that the table would never take. */
+  setOf(key: string, value: V): TableSet<V>;
+  /** For the result of an update's callback. `readsRow` says whether the callback has a parameter. */
+  updated(key: string, value: V, before: V | undefined, readsRow: boolean): Merged<V>;
+  requireDelete(): void;
+  /** What a read of a {@link Merged} result returns. */
+  readValue(merged: V): V | undefined;
+  /** Asks the database. Without {@link hasRows}, rejects with KEY_INVALID if the row is missing. */
+  hasValue(key: string): Promise<boolean>;
 }
 
 export interface BackedCacheOptions<V> {

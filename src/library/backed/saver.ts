@@ -222,7 +222,10 @@ export class Saver<V> implements Flushable {
   async #saveOverdue(partitions: readonly number[]): Promise<void> {
     this.#isSavingOverdue = true;
     await this.idle();
-    if (!this.#scope.host.unsaved.isStopping) {
+    // A process with another database must not claim the entries, which would keep the right ones from saving them.
+    const { sourceCheck, host } = this.#scope;
+    if (sourceCheck !== undefined) await sourceCheck.prepare(false)?.catch(() => {});
+    if (!host.unsaved.isStopping && sourceCheck?.isRefused !== true) {
       const pass = await this.#runInBackground(partitions, {});
       await sleep(this.#runtime, pass.futileCalls * outagePauseMs);
     }

@@ -18,17 +18,20 @@ export const messageCharsMax = 500;
 
 /** Rejects if the value can't be decoded. An entry from below feature level 10 has no write time, and keeps its own version. */
 export async function changeOf<V>(
-  { codec, rules: { table } }: BackedScope<V>,
+  scope: BackedScope<V>,
   key: string,
   write: UnsavedWrite,
 ): Promise<UnsavedChange<V>> {
-  const { writtenUs = 0, deletedUs = 0 } = write.times ?? {};
+  const { writtenUs = 0, deletedUs, firstUs, origin } = write.times ?? {};
   const version =
     writtenUs === 0 ? versionText({ ...write.version, isStale: false }) : tokenAtTime(writtenUs);
   if (isNegative(write)) return { key, version };
-  await table?.prepare(false);
-  const value = codec.decode(spanOf(await codec.unpack(write)), key);
-  return { key, value, version, ...(table && deletedUs > 0 && { deletedVersion: tokenAtTime(deletedUs) }) };
+  await scope.sourceCheck?.prepare(false);
+  const bytes = await scope.codec.unpack(write);
+  const change = { key, value: scope.codec.decode(spanOf(bytes), key), version };
+  if (scope.rules.table === undefined) return change;
+  const [deletedVersion, firstVersion] = [deletedUs, firstUs].map((us) => (us ? tokenAtTime(us) : undefined));
+  return { ...change, deletedVersion, firstVersion, origin, bytes };
 }
 
 /**
@@ -39,13 +42,20 @@ export async function saveChanges<V>(
   scope: BackedScope<V>,
   changes: readonly UnsavedChange<V>[],
 ): Promise<ReadonlySet<string>> {
-  const { save, table } = scope.rules;
+  const {
+    rules: { save, table },
+    sourceCheck,
+  } = scope;
   try {
+    if (table !== undefined) await sourceCheck!.prepare(false);
     const saving = Promise.resolve(save(changes.toSorted((a, b) => (a.key < b.key ? -1 : 1))));
     const result = await raceTimeout(scope.host.runtime, saving, saveMsMax, () => {
       throw new Error(`it took over ${saveMsMax / 1_000} s`);
     });
-    return table !== undefined && result instanceof Set ? result : new Set();
+    if (table === undefined) return new Set();
+    // The save may have reached another server.
+    await sourceCheck!.prepare(false);
+    return result instanceof Set ? result : new Set();
   } catch (cause) {
     throw saveError(scope, changes.length === 1 ? changes[0]!.key : undefined, cause);
   }

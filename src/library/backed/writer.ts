@@ -90,8 +90,9 @@ export class Writer<V> {
   async add(name: string, delta: number, call: CallOptions | undefined): Promise<number | undefined> {
     const scope = this.#scope;
     const key = scope.key(name);
+    const sumMax = scope.rules.table?.sumMax;
     const attempt = (): Promise<UnsavedPutResult> =>
-      scope.execute(operation(Code.addUnsaved, [key], { delta }), unsavedPutResultOf, call);
+      scope.execute(operation(Code.addUnsaved, [key], { delta, sumMax }), unsavedPutResultOf, call);
     return (await this.#write(name, key, attempt, ({ sum }) => scope.codec.encode(sum as V), call)).sum;
   }
 

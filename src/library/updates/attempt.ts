@@ -55,8 +55,10 @@ const batchMsMax = 10;
 
 /** What a backed cache does differently. */
 export interface Backing {
-  /** Loads a missing entry into the cache. */
-  load(name: string, call: CallOptions | undefined): Promise<void>;
+  /** Whether {@link load} must also confirm a saved entry that has no value. */
+  readonly confirmsAbsence: boolean;
+  /** Loads a missing entry into the cache, or with `isAbsent` confirms that the key still has no value. */
+  load(name: string, isAbsent: boolean, call: CallOptions | undefined): Promise<unknown>;
   /** The serialized value with which an update of a saved entry begins. */
   asSaved(bytes: Buffer): Buffer;
   store(name: string, encoded: Encoded, put: Put, call: CallOptions | undefined): Promise<PutResult>;
@@ -115,11 +117,11 @@ export class Attempt<V> {
     } finally {
       this.calls = this.#queue.splice(0, count);
     }
-    if (this.#isUnloaded) {
+    if (this.#isUnloaded || this.#needsConfirming) {
       // A load may take seconds, so the attempt gives up its turn and continues optimistically.
       this.releaseTurn();
       this.ticket = 0;
-      await this.#backing!.load(name, limit);
+      await this.#backing!.load(name, !this.#isUnloaded, limit);
       // Read again in this attempt, because a retry would queue behind the calls that have arrived during the load.
       this.#found = await this.#scope.execute(ofKey(Code.find, key), ownFound, limit);
       if (this.#isUnloaded) return;
@@ -145,6 +147,10 @@ export class Attempt<V> {
   /** Whether a backed cache lacks a fresh entry. A missing row counts as loaded, because it has a negative entry. */
   get #isUnloaded(): boolean {
     return this.#backing !== undefined && this.#found?.isStale !== false;
+  }
+
+  get #needsConfirming(): boolean {
+    return this.#backing?.confirmsAbsence === true && isNegative(this.#found!) && !this.#found!.isExempt;
   }
 
   /** Passes the turn on without a write. The owner ignores the request if the turn has already ended. */

@@ -7,6 +7,7 @@ import { EventEmitter } from "node:events";
 import { RingcacheError } from "../../base/errors.ts";
 import { spareMemoryBytes } from "../../base/machine.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { hasLevel11 } from "../../config/release.ts";
 import type { ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
 import { unrestorableTagBytes } from "../../engine/keyspace/reserved-tags.ts";
@@ -16,6 +17,7 @@ import type { OwnReason } from "../../ring/ownership/hook-types.ts";
 import type { PartitionHost, Release } from "../../ring/ownership/partition-host.ts";
 import {
   type Assignment,
+  featureLevelOf,
   type Member,
   memberOf,
   type PartitionMap,
@@ -179,6 +181,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       isUnsavedFilling: () => this.#pressure.isUnsavedFilling,
       nextWriteUs: (afterUs) =>
         stores.memory.writeClock.next(writeTimeMsOf(ring.map, ring.fastestWallMs), afterUs),
+      recordsOrigins: () => hasLevel11(featureLevelOf(ring.map)),
       mayLoseEntries: () => mayLoseEntries(ring.map),
       isMemoryFull: (owned) => this.#pressure.isFull(owned),
       isDiskFull: (owned) => this.#pressure.isDiskFull(owned),

@@ -4,10 +4,8 @@ import { createRequire } from "node:module";
 import { described } from "../../config/options.ts";
 import { ownClients } from "../../coordination/postgres/client.ts";
 import type { Parameter } from "../analysis/operands.ts";
+import { type PrepareValue, prepareValueOf, type QueryClass } from "../prepare-value.ts";
 import { invalid } from "../tables.ts";
-
-/** Serializes a parameter. */
-export type PrepareValue = (value: unknown, index: number) => unknown;
 
 /** Sends the messages of PostgreSQL's protocol, and emits each one that it receives. */
 export interface PgConnection extends EventEmitter {
@@ -76,7 +74,7 @@ export interface PgClient {
 export interface Driver {
   readonly Client: { new (config: object): PgClient; readonly prototype: PgClient };
   readonly Pool: { readonly prototype: { connect(...args: unknown[]): unknown } };
-  readonly Query: new (text: string) => { prepare(connection: object): void };
+  readonly Query: QueryClass;
   /** Returns the function that `pg` would use now, because applications may replace it. */
   prepareValue(): PrepareValue;
 }
@@ -149,24 +147,6 @@ function versionOf(Client: unknown): string | undefined {
   } catch {
     return undefined;
   }
-}
-
-/** Finds the function in the Bind message of a query that is never sent, because only recent versions export it. */
-function prepareValueOf(Query: Driver["Query"]): Driver["prepareValue"] {
-  let query: InstanceType<Driver["Query"]>;
-  let found: PrepareValue;
-  const ignore = (): void => {};
-  const connection = {
-    ...{ parse: ignore, describe: ignore, execute: ignore, sync: ignore },
-    bind({ valueMapper }: { valueMapper: PrepareValue }): void {
-      found = valueMapper;
-    },
-  };
-  return () => {
-    query ??= new Query("");
-    query.prepare(connection);
-    return found;
-  };
 }
 
 /** Tests the private API of `pg` by replaying a result on a client without a socket, as a hit does. */

@@ -1,78 +1,29 @@
 /** `postgresTable` on a real PostgreSQL. `pg` itself is the oracle for values, and a column's text for what was written. */
-import { Pool, type PoolConfig, types } from "pg";
-import { afterAll, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import {
-  backedCache,
-  type PostgresTableOptions,
-  postgresTable,
-  type TablePool,
-  versionsSql,
-} from "../../../src/adapters/store.ts";
-import { type Cache, createCache, Embedded } from "../../../src/index.ts";
+import { type Pool, types } from "pg";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { backedCache, postgresTable, versionsSql } from "../../../src/adapters/store.ts";
 import { tokenAtTime } from "../../../src/ring/partition-map/tokens.ts";
-import { beforeAllWith, needsPrograms } from "../../support/requirements.ts";
-import { PostgresServer, password, startPgBouncer, urlOf } from "../../support/servers/postgres.ts";
+import { needsPrograms } from "../../support/requirements.ts";
+import { password, startPgBouncer, urlOf } from "../../support/servers/postgres.ts";
+import {
+  all,
+  cache,
+  create,
+  failure,
+  open,
+  pool,
+  poolOf,
+  type Row,
+  rowsOf,
+  server,
+  setTimeZone,
+  textsOf,
+  useTables,
+} from "./table-fixture.ts";
 
-type Row = Record<string, unknown>;
+useTables();
 
-let server: PostgresServer;
-let pool: Pool;
-let cache: Cache;
-let tables = 0;
-
-beforeAllWith(["postgres"], async () => {
-  server = await PostgresServer.start();
-  pool = new Pool({ connectionString: server.url });
-  await pool.query(`CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TYPE pair AS (a int, b text);
-    CREATE DOMAIN code AS varchar(3); CREATE DOMAIN document AS jsonb`);
-});
-
-afterAll(async () => {
-  await pool?.end();
-  await server?.stop();
-});
-
-beforeEach(async () => {
-  cache = await createCache({ coordination: new Embedded() });
-  onTestFinished(() => cache.close());
-});
-
-const rowsOf = async (sql: string): Promise<Row[]> => (await pool.query(sql)).rows;
-const all = (table: string) => rowsOf(`SELECT * FROM ${table} ORDER BY 1`);
-const failure = (code: string, part = "") => ({ code, message: expect.stringContaining(part) });
 const versionAt = (daysAgo: number) => tokenAtTime(1_000 * (Date.now() - daysAgo * 86_400_000));
-
-/** The text of each column of the first row. */
-async function textsOf(table: string): Promise<Row> {
-  const types = { getTypeParser: () => String };
-  return (await pool.query({ text: `SELECT * FROM ${table} ORDER BY 1`, types })).rows[0];
-}
-
-async function create(columns: string, ...rows: string[]): Promise<string> {
-  const table = `t${++tables}`;
-  await pool.query(`CREATE TABLE ${table} (${columns})`);
-  for (const row of rows) await pool.query(`INSERT INTO ${table} VALUES (${row})`);
-  return table;
-}
-
-function poolOf(config: PoolConfig): Pool {
-  const own = new Pool("host" in config ? config : { connectionString: server.url, ...config });
-  onTestFinished(async () => void (own.ending || (await own.end())));
-  return own;
-}
-
-/** It saves only on `flush`. */
-function open<V = Row>(table: string, options: PostgresTableOptions = {}, from: TablePool = pool) {
-  const name = `${table}/${options.column}`;
-  const backed = backedCache(cache, name, postgresTable<V>(from, table, { delay: "1h", ...options }));
-  onTestFinished(() => backed.clear({ discard: true }).catch(() => {}));
-  return backed;
-}
-
-function setTimeZone(zone: string): void {
-  vi.stubEnv("TZ", zone);
-  onTestFinished(() => void vi.unstubAllEnvs());
-}
 
 /** Type, stored text, a new value, and the text that it must have in Berlin. */
 const samples: [type: string, stored: string, changed: unknown, written: string][] = [
@@ -96,16 +47,11 @@ const samples: [type: string, stored: string, changed: unknown, written: string]
   ],
   ["date[]", "{2024-03-01}", [new Date("2024-06-30T22:00Z")], "{2024-07-01}"],
   ["time", "01:02:03.456789", "04:05", "04:05:00"],
-  [
-    "interval",
-    "1 year -2 days 03:04:05.000006",
-    { days: 1, minutes: -90, milliseconds: -0.5 },
-    "1 day -01:30:00.0005",
-  ],
+  ["interval", "1 year -2 days 03:04:05.000006", "1 day -90 minutes -0.5 ms", "1 day -01:30:00.0005"],
   ["bytea", "\\x00ff5c", Uint8Array.of(9, 0, 255).subarray(1), "\\x00ff"],
   ["bytea[]", '{"\\\\x00"}', [Buffer.of(1)], '{"\\\\x01"}'],
-  ["point", "(0.1,-2e-30)", { x: 1.5, y: -2 }, "(1.5,-2)"],
-  ["circle", "<(1,2),3>", { x: 0, y: 1, radius: 2 }, "<(0,1),2>"],
+  ["point", "(0.1,-2e-30)", "1.5, -2", "(1.5,-2)"],
+  ["circle", "<(1,2),3>", "0, 1, 2", "<(0,1),2>"],
   ["numeric", "12345678901234567890.1234567890", "0.10", "0.10"],
   ["numeric[]", "{12345678901234567890.10}", [1.5], "{1.5}"],
   ["bigint", "9223372036854775807", 2n ** 62n, "4611686018427387904"],
@@ -114,10 +60,10 @@ const samples: [type: string, stored: string, changed: unknown, written: string]
   ["boolean", "true", false, "f"],
   ["jsonb", '{"n": 12345678901234567890, "f": 1.10}', { a: [1, "\\u0000"] }, '{"a": [1, "\\\\u0000"]}'],
   ["jsonb", "12345678901234567890", [1, 2], "[1, 2]"],
-  ["jsonb", "null", "text", '"text"'],
+  ["jsonb", "null", '"text"', '"text"'],
   ["jsonb", '"text"', null, "null"],
   ["json", '{"b": 1,   "a": 2}', { b: 1 }, '{"b":1}'],
-  ["jsonb[]", '{"null","12345678901234567890"}', [{ a: 1 }, [2]], '{"{\\"a\\": 1}",[2]}'],
+  ["jsonb[]", '{"null","12345678901234567890"}', [{ a: 1 }, "[2]"], '{"{\\"a\\": 1}",[2]}'],
   ["document", '{"n": 12345678901234567890}', [true], "[true]"],
   ["text[]", '{a,NULL,"NULL"}', ['"\\', "", null, "{,}"], '{"\\"\\\\","",NULL,"{,}"}'],
   ["int[]", "[0:1]={1,2}", [[1], [2]], "{{1},{2}}"],
@@ -245,18 +191,18 @@ describe("values", () => {
     ["int", 2 ** 31, "out of range"],
     ["float8", { a: 1 }, "invalid input"],
     ["boolean", [true], "invalid input"],
-  ])("a value that doesn't fit %s fails its save instead of being altered", async (type, value, reason) => {
+  ])("a value that doesn't fit %s is refused instead of being altered", async (type, value, reason) => {
     const table = await create(`id int PRIMARY KEY, value ${type}`);
     const rows = open(table);
-    await rows.set(1, { value });
-    await expect(rows.flush({ timeout: "500ms" })).rejects.toMatchObject(failure("SAVE_FAILED", reason));
+    await expect(rows.set(1, { value })).rejects.toMatchObject(failure("FIELD_INVALID", reason));
+    await rows.flush();
     expect(await all(table)).toEqual([]);
   });
 
-  test("half an emoji is saved as U+FFFD", async () => {
-    const table = await create("id int PRIMARY KEY, text text, json jsonb, string jsonb, list text[]");
+  test("half an emoji is saved as U+FFFD, as pg does", async () => {
+    const table = await create("id int PRIMARY KEY, text text, list text[]");
     const rows = open(table);
-    const rowOf = (text: string) => ({ id: 1, text, json: { [text]: text }, string: text, list: [text] });
+    const rowOf = (text: string) => ({ id: 1, text, list: [text] });
     await rows.set(1, rowOf("😀😀".slice(0, 3)));
     await rows.flush();
     expect([await rows.get(1), ...(await all(table))]).toEqual([rowOf("😀\ufffd"), rowOf("😀\ufffd")]);
@@ -270,7 +216,10 @@ describe("values", () => {
     const nul = [{ text: "\0" }, { json: "\0" }, { json: { a: "\0" } }, { list: ["\0"] }];
     const others = [
       { day: new Date(Number.NaN) },
-      { span: { weeks: 1 } },
+      { span: { days: 1 } },
+      { json: "text" },
+      { json: { half: "\ud83d" } },
+      { text: Buffer.of(255) },
       { text: () => 1 },
       { id: 2 },
       [],
@@ -286,10 +235,10 @@ describe("values", () => {
 });
 
 describe("columns", () => {
-  test("set and update merge into the cached row, and undefined omits a column", async () => {
+  test("set and update merge into the cached row", async () => {
     const table = await create("id int PRIMARY KEY, a text, b text, c text", "1, 'a', 'b', 'c'");
     const rows = open(table);
-    expect(await rows.update(1, () => ({ a: "A", b: undefined }))).toEqual({ id: 1, a: "A", b: "b", c: "c" });
+    expect(await rows.update(1, () => ({ a: "A" }))).toEqual({ id: 1, a: "A", b: "b", c: "c" });
     await rows.set(1, { c: null });
     expect(await rows.get(1)).toEqual({ id: 1, a: "A", b: "b", c: null });
     await rows.flush();
@@ -397,8 +346,9 @@ describe("columns", () => {
     expect(() => backedCache(cache, "same", options)).toThrow("already names");
     const items = backedCache(cache, "same", { ...options, save: undefined as never });
     await Promise.all([own.get(1), rows.get(2)]);
-    for (const read of [() => rows.get(1), () => items.get(1), () => items.get(2), () => own.get(2)])
+    for (const read of [() => rows.get(1), () => own.get(2)])
       await expect(read()).rejects.toMatchObject(failure("VALUE_UNDECODABLE"));
+    for (const key of [1, 2]) await expect(items.get(key)).rejects.toMatchObject(failure("OPTION_INVALID"));
   });
 
   test("a save undoes no change of a trigger or of another program in the columns that weren't written", async () => {
@@ -430,10 +380,8 @@ describe("columns", () => {
     expect(await all(table)).toEqual([saved]);
   });
 
-  test("a column that a callback deletes is kept, and a value that would be emptied or never saved is refused", async () => {
+  test("a value that would be emptied or never saved is refused", async () => {
     const rows = open(await create("id int PRIMARY KEY, n int, tags text[], doc jsonb", "1, 5"));
-    const withoutN = (row: Row | undefined) => (delete row!.n ? row : row);
-    expect(await rows.update(1, withoutN)).toMatchObject({ n: 5 });
     for (const value of [
       { tags: new Set(["a"]) },
       { doc: { a: [new Map()] } },
@@ -502,6 +450,7 @@ describe("columns", () => {
     const table = await create(
       "id int PRIMARY KEY, views bigint, likes int, title text",
       "1, 9007199254740000, NULL, 'a'",
+      "2",
     );
     const [views, likes] = ["views", "likes"].map((column) => open<number>(table, { column }));
     expect([await views!.get(1), await likes!.get(1)]).toEqual([9007199254740000, undefined]);
@@ -521,7 +470,7 @@ describe("columns", () => {
   });
 
   test("a jsonb column can be the value", async () => {
-    const table = await create("id int PRIMARY KEY, items jsonb", `1, '["a"]'`);
+    const table = await create("id int PRIMARY KEY, items jsonb", `1, '["a"]'`, "2");
     const items = open<string[]>(table, { column: "items" });
     for (const key of [1, 2]) await items.update(key, (list = []) => [...list, "b"]);
     await items.flush();
@@ -717,6 +666,7 @@ describe("deletes and versions", () => {
 describe("connections", () => {
   async function expectCounting(from: Pool): Promise<void> {
     const table = await create("id int PRIMARY KEY, n int");
+    await pool.query(`INSERT INTO ${table} SELECT generate_series(0, 29)`);
     const counts = open<number>(table, { column: "n", delay: "1ms" }, from);
     await Promise.all(
       Array.from({ length: 30 }, async (_, key) => {
