@@ -69,6 +69,8 @@ export function givenOf(definition: Definition, name: string, value: unknown): G
     const isArray = Array.isArray(value) && column.type.endsWith("[]");
     const output = isArray ? arrayOutputOf(definition, column, value) : outputOf(column, text);
     if (output === undefined) return { value, text, cell: undefined };
+    // Parsing only serves to find a primitive cell.
+    if (isObject(value) && isJson(column.type)) return { value, text, cell: [column.oid, output] };
     const [cell, read] = parsed(definition, column, output);
     // A parser that keeps a time as text needs PostgreSQL's exact form.
     return {

@@ -143,7 +143,10 @@ export function refuseTable(name: string, why: string): never {
 
 /** Whether a query's result still has the definition's columns. */
 export function matches({ columns }: Definition, { fields }: TextResult): boolean {
-  const isKnown = fields.every(({ name, dataTypeID }) => columns.get(name)?.oid === dataTypeID);
+  const isKnown = fields.every(({ name, dataTypeID, dataTypeModifier }) => {
+    const column = columns.get(name);
+    return column?.oid === dataTypeID && column.modifier === dataTypeModifier;
+  });
   return isKnown && fields.length === columns.size;
 }
 

@@ -43,7 +43,7 @@ export function postgresTable<V = Record<string, unknown>>(
   if (typeof name !== "string" || name === "") refuseTable(name, "it is no table's name");
   const { column, ...others } = options;
   const table = new PostgresTable(pool, name, column);
-  const [load, save] = [table.load.bind(table), table.save.bind(table)];
+  const { load, save } = table;
   return { ...others, load, save, [tableOption]: table } as BackedCacheOptions<V>;
 }
 
@@ -71,7 +71,8 @@ class PostgresTable implements Table<unknown> {
   readonly #name: string;
   readonly #column: string | undefined;
   #reading: Promise<void> | undefined;
-  #hasVersions = false;
+  /** Whether the table of versions exists, and the definition is believed to be current. */
+  #mayWrite = false;
 
   constructor(pool: TablePool, name: string, column: string | undefined) {
     this.pool = pool;
@@ -82,7 +83,7 @@ class PostgresTable implements Table<unknown> {
   }
 
   prepare(isWrite: boolean): Promise<void> | undefined {
-    if (isWrite) return this.#hasVersions ? this.#reading : this.refresh();
+    if (isWrite) return this.#mayWrite ? this.#reading : this.refresh();
     if (this.definition !== undefined) return undefined;
     return this.refresh().catch((error) => {
       // A role that only reads needs no versions.
@@ -96,7 +97,7 @@ class PostgresTable implements Table<unknown> {
       await this.#identify(connection, definition);
       // Calls go ahead once the definition is set, and must not overtake those that are waiting here.
       await ensureVersions(connection).finally(() => (this.definition = definition));
-      this.#hasVersions = true;
+      this.#mayWrite = true;
     })
       .catch((cause) => {
         if (cause instanceof RingcacheError) throw cause;
@@ -158,7 +159,7 @@ class PostgresTable implements Table<unknown> {
     throw new RingcacheError("KEY_INVALID", message, { cause: missingRow });
   }
 
-  async load(keys: string[]): Promise<Map<string, unknown>> {
+  readonly load = async (keys: string[]): Promise<Map<string, unknown>> => {
     await this.prepare(false);
     const [result, definition] = await withConnection(this.pool, (connection) =>
       this.#select(connection, keys),
@@ -168,10 +169,10 @@ class PostgresTable implements Table<unknown> {
         .entries()
         .map(([key, texts]) => [key, loadedValueOf(definition, texts)]),
     );
-  }
+  };
 
   /** Resolves with the keys whose rows differ from their values, through a default, a trigger or a later version. */
-  async save(changes: readonly UnsavedChange<unknown>[]): Promise<Set<string>> {
+  readonly save = async (changes: readonly UnsavedChange<unknown>[]): Promise<Set<string>> => {
     await this.prepare(true);
     const current = await withConnection(this.pool, async (connection) => {
       await connection.query(beginSql);
@@ -181,12 +182,12 @@ class PostgresTable implements Table<unknown> {
       const [rows, definition] = await this.#select(connection, keysOf(changes));
       return await commitChanges(connection, definition, changes, before, rows);
     }).catch((error) => {
-      // The table of versions or its schema may have been dropped, or a privilege revoked.
-      if (["42P01", "3F000", "42501"].includes(error?.code)) this.#hasVersions = false;
+      // The table of versions or its schema may have been dropped, a privilege revoked, or a column made NOT NULL.
+      if (["42P01", "3F000", "42501", "23502"].includes(error?.code)) this.#mayWrite = false;
       throw error;
     });
     return new Set(keysOf(changes)).difference(current);
-  }
+  };
 
   /** Also returns the definition that the rows have. */
   async #select(connection: Connection, keys: string[]): Promise<[TextResult, Definition]> {

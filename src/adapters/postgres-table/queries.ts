@@ -5,7 +5,7 @@ import { Origin } from "../../storage/extension.ts";
 import { readsAs, refuseColumn, textIn } from "./cells.ts";
 import type { Column, Definition } from "./definition.ts";
 import type { Connection, TextResult, TextRow } from "./pool.ts";
-import { type Stored, storedOf, textsIn } from "./rows.ts";
+import { type Stored, storedIn, storedOf, textsIn } from "./rows.ts";
 import { pruneVersions } from "./versions.ts";
 
 type Changes = readonly UnsavedChange<unknown>[];
@@ -96,9 +96,9 @@ function isCurrent(definition: Definition, texts: TextRow | undefined, stored: S
 /** `previous` is the version of the key's last save. */
 function writeOf(definition: Definition, change: UnsavedChange<unknown>, previous: bigint): Write {
   const { key, value, bytes, origin, firstVersion, deletedVersion = "0" } = change;
-  const isDelete = value === undefined && bytes === undefined;
-  const stored = isDelete ? undefined : storedOf(definition, value, bytes);
-  const replaces = !isDelete && BigInt(deletedVersion) > previous;
+  const base = bytes && storedIn(definition, bytes);
+  const stored = value === undefined ? base : storedOf(definition, value, base);
+  const replaces = stored !== undefined && BigInt(deletedVersion) > previous;
   const write = { key, stored, replaces };
   if (replaces) return { ...write, expectsRow: false };
   // One of the entry's earlier writes has been saved, so its origin is outdated.
@@ -142,32 +142,46 @@ function groupsOf(
   const writable = [...definition.columns.values()].filter(
     (one) => !one.isGenerated && one !== definition.key,
   );
-  const groups = new Map<string, Group>();
+  const [groups, later] = [new Map<string, Group>(), new Map<string, Group>()];
   for (const { key, stored, replaces, expectsRow } of writes) {
     const texts = replaces ? undefined : current.get(key);
     const inserts = texts === undefined;
     if (stored === undefined || (inserts && isCleared(definition, stored))) continue;
     if (expectsRow === inserts)
       throw new Error(`another program has ${inserts ? "deleted" : "inserted"} the row since it was loaded`);
-    const { changed } = stored;
     const given = writable.filter(({ name }) => stored.cellOf(name) !== undefined);
     // An unknown column has been dropped, unless the row lacks one that may be its new name.
-    const unknown = changed.find((name) => !definition.columns.has(name));
+    const unknown = stored.changed.find((name) => !definition.columns.has(name));
     if (unknown !== undefined && given.length < writable.length) refuseColumn(definition, unknown);
-    const textFor = (column: Column): string | null => textIn(column, stored.cellOf(column.name)!);
-    const columns = given.filter((column) => {
-      const { name, mayInsert, mayUpdate } = column;
-      if (inserts) return changed.includes(name) || (expectsRow === undefined && mayInsert);
-      // An earlier save may have inserted a column that the role can't update.
-      return changed.includes(name) && (mayUpdate || !reflects(definition, texts, stored, [name]));
-    });
-    if (columns.length === 0 && !inserts) continue;
-    const id = `${inserts}${columns.map(({ sql }) => sql)}`;
-    const group = groups.get(id) ?? { inserts, columns, rows: [] };
-    group.rows.push([key, ...columns.map(textFor)]);
-    groups.set(id, group);
+    const add = (to: Map<string, Group>, isInsert: boolean, columns: Column[]): void => {
+      if (columns.length === 0 && !isInsert) return;
+      const id = `${isInsert}${columns.map(({ sql }) => sql)}`;
+      const { rows } = to.getOrInsert(id, { inserts: isInsert, columns, rows: [] });
+      rows.push([key, ...columns.map((column) => textIn(column, stored.cellOf(column.name)!))]);
+    };
+    const changed = given.filter(({ name }) => stored.changed.includes(name));
+    // The changes may combine an insert and an update, for which the role may have different columns.
+    if (inserts) {
+      add(
+        groups,
+        true,
+        (expectsRow === undefined ? given : changed).filter((one) => one.mayInsert),
+      );
+      add(
+        later,
+        false,
+        changed.filter((one) => !one.mayInsert),
+      );
+    } else
+      add(
+        groups,
+        false,
+        changed.filter((one) => one.mayUpdate || !reflects(definition, texts, stored, [one.name])),
+      );
   }
-  return [...groups.values()].sort((a, b) => a.columns.length - b.columns.length || +b.inserts - +a.inserts);
+  const order = (a: Group, b: Group): number =>
+    a.columns.length - b.columns.length || +b.inserts - +a.inserts;
+  return [...[...groups.values()].sort(order), ...later.values()];
 }
 
 /** Takes an array for the keys and for each column, and returns the resulting rows. */

@@ -55,9 +55,9 @@ export function readValue(definition: Definition, stored: Stored): unknown {
 }
 
 /** The stored form of a value that was read. A wrapper around `load` or `save` may have changed it since. */
-export function storedOf(definition: Definition, value: unknown, from?: Buffer): Stored {
+export function storedOf(definition: Definition, value: unknown, from?: Stored): Stored {
   const row = definition.value ? { [definition.value.name]: value ?? null } : (value as Row);
-  const base = bases.get(row) ?? (from && storedIn(definition, from));
+  const base = bases.get(row) ?? from;
   const changed = new Set(base?.changed);
   const cells = { ...row } as Record<string, Cell>;
   for (const name of Object.keys(cells)) {
@@ -77,7 +77,7 @@ export function isUnchanged(definition: Definition, name: string, cell: Cell, va
   return holds(definition, definition.columns.get(name)?.type ?? "text", cell, { value });
 }
 
-function storedIn({ value: column, mark, sql }: Definition, bytes: Buffer): Stored {
+export function storedIn({ value: column, mark, sql }: Definition, bytes: Buffer): Stored {
   if (mark.compare(bytes, 0, Math.min(mark.length, bytes.length)) === 0) {
     const cellsAt = bytes.indexOf("\n", mark.length) + 1;
     const cells = jsonSerializer.decode(bytes.subarray(cellsAt)) as Stored["cells"];

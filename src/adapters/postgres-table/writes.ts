@@ -45,16 +45,23 @@ export function setOf(table: Target, key: string, value: unknown): TableSet<unkn
     over(before) {
       const base = bases.get(before as object);
       refuseRemoval(table.definition, base, removed);
-      return completed(table, draftOf(table.definition, key, givens, base));
+      const kept = [...givens.keys()].filter((name) => {
+        const cell = base?.cellOf(name);
+        return (
+          cell !== undefined && holds(definition, definition.columns.get(name)!.type, cell, givens.get(name)!)
+        );
+      });
+      return completed(table, draftOf(table.definition, key, givens, base, kept));
     },
   };
 }
 
 /** Undefined if the result, or the role's right to write it, depends on the table's row. */
-function wholeOf({ columns, key: id, ...rest }: Definition, key: string, givens: Givens): Stored | undefined {
-  if (!columns.values().every((one) => one.mayInsert && (one.mayUpdate || one === id))) return undefined;
+function wholeOf(definition: Definition, key: string, givens: Givens): Stored | undefined {
+  const mayWrite = (one: Column): boolean => one.mayInsert && (one.mayUpdate || one === definition.key);
+  if (!definition.columns.values().every(mayWrite)) return undefined;
   try {
-    const { cells, changed, unchecked } = draftOf({ columns, key: id, ...rest }, key, givens, undefined);
+    const { cells, changed, unchecked } = draftOf(definition, key, givens);
     return unchecked.size === 0 ? new Stored(Object.fromEntries(cells), [...changed]) : undefined;
   } catch {
     return undefined;
@@ -108,18 +115,23 @@ function refuseRemoval({ columns, sql }: Definition, base: Stored | undefined, n
     );
 }
 
-/** Without a `base`, the row is new, unless one column is the value. */
-function draftOf(definition: Definition, key: string, givens: Givens, base: Stored | undefined): Draft {
+/** Without a `base`, the row is new, unless one column is the value. `kept` names the given values that `base` already has. */
+function draftOf(
+  definition: Definition,
+  key: string,
+  givens: Givens,
+  base?: Stored,
+  kept: readonly string[] = [],
+): Draft {
   const isNew = base === undefined && !definition.value;
   const cells = isNew ? initialCellsOf(definition, key) : new Map(Object.entries(base?.cells ?? {}));
   const [changed, unchecked] = [new Set(base?.changed), new Map<Column, string>()];
   if (isNew && !definition.key.mayInsert) refuse(`the role may not insert into ${definition.sql}`);
   for (const [name, given] of givens) {
     const column = definition.columns.get(name) ?? refuseColumn(definition, name);
-    const cell = base?.cellOf(name);
     const isWritable = column !== definition.key && (isNew ? column.mayInsert : column.mayUpdate);
     if (isWritable) changed.add(name);
-    if (cell !== undefined && holds(definition, column.type, cell, given)) continue;
+    if (kept.includes(name)) continue;
     if (column === definition.key) requireKey(definition, key, given);
     else if (!isWritable)
       refuseWrite(

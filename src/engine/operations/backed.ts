@@ -101,15 +101,17 @@ function storeUnsaved(
       sum,
     });
   const writtenUs = host?.nextWriteUs?.(afterUs) ?? 0;
+  const { firstUs, origin } = host?.recordsOrigins?.() === true ? originOf(before, writtenUs) : noExtension;
   const extension = {
     ...noExtension,
-    ...(host?.recordsOrigins?.() === true && originOf(before, writtenUs)),
     storedAtMs: listing?.sinceMs ?? Math.floor(keyspace.nowMs),
     // These two stay the same when the entry is marked as saved, so a save doesn't conflict with an update.
     writtenTokenEpoch: tokenEpoch,
     writtenAt: lsn,
     writtenUs,
     deletedUs: replaced?.extension[isNegative(replaced) ? "writtenUs" : "deletedUs"] ?? 0,
+    firstUs,
+    origin,
     plainBytes,
     tags: [unrestorableTagBytes],
     isLoaded: true,

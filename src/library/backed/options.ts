@@ -19,7 +19,7 @@ export interface UnsavedChange<V> {
   readonly firstVersion?: string | undefined;
   /** @internal The `Origin` of that version. */
   readonly origin?: number | undefined;
-  /** @internal The serialized value. */
+  /** @internal The serialized value. Unless the application has wrapped the table's `save`, it replaces `value`. */
   readonly bytes?: Buffer;
 }
 
@@ -50,6 +50,7 @@ export interface TableSet<V> {
 /** @internal What `postgresTable` adds to `load` and `save`. Its `save` resolves with the keys whose rows differ from their values. */
 export interface Table<V> {
   readonly serializer: Serializer<V>;
+  readonly save: unknown;
   /** The names of the table and of the value's column. */
   readonly id: string;
   /** False if one column is the value. */
@@ -101,6 +102,8 @@ export interface BackedRules<V> extends Required<Pick<BackedCacheOptions<V>, "lo
   /** Its `save` throws. */
   readonly isReadOnly: boolean;
   readonly table: Table<V> | undefined;
+  /** Whether `save` is the table's own, which needs no decoded values. */
+  readonly savesBytes: boolean;
   readonly delayMs: number;
   /** That of saved entries: see `engine/keyspace/expiry.ts`. */
   readonly expiry: number;
@@ -122,6 +125,7 @@ export function backedRulesOf<V>(options: BackedCacheOptions<V>): BackedRules<V>
     save: (changes) => context.runInAsyncScope(save, options, changes),
     isReadOnly: save === refuseSave,
     table: options[tableOption],
+    savesBytes: save === options[tableOption]?.save,
     delayMs: Math.max(requireDuration(delay, "delay", { maxMs: 86_400_000 }), 1),
     expiry: ttlMs === 0 ? 0 : fromNow(ttlMs),
   };

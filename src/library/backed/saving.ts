@@ -28,10 +28,10 @@ export async function changeOf<V>(
   if (isNegative(write)) return { key, version };
   await scope.sourceCheck?.prepare(false);
   const bytes = await scope.codec.unpack(write);
-  const change = { key, value: scope.codec.decode(spanOf(bytes), key), version };
-  if (scope.rules.table === undefined) return change;
+  const value = scope.rules.savesBytes ? undefined : scope.codec.decode(spanOf(bytes), key);
+  if (scope.rules.table === undefined) return { key, value: value as V, version };
   const [deletedVersion, firstVersion] = [deletedUs, firstUs].map((us) => (us ? tokenAtTime(us) : undefined));
-  return { ...change, deletedVersion, firstVersion, origin, bytes };
+  return { key, value: value as V, version, deletedVersion, firstVersion, origin, bytes };
 }
 
 /**

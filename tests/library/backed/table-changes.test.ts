@@ -463,6 +463,18 @@ describe("roles", () => {
     expect((await all(table)).map(({ id }) => id)).toEqual([2, 3, 4]);
   });
 
+  test("a role with different columns for INSERT and UPDATE can do both before one save", async () => {
+    const table = await accounts();
+    const role = await roleWith(
+      (name) => `GRANT SELECT, INSERT (id, note), UPDATE (credit) ON ${table} TO ${name}`,
+    );
+    const rows = open(table, {}, as(role));
+    await rows.set(1, { note: "new" });
+    await rows.update(1, addFive);
+    await rows.flush();
+    expect(await all(table)).toEqual([{ id: 1, credit: 5, note: "new" }]);
+  });
+
   test("a role that only reads is refused an increment of a cached counter", async () => {
     const table = await accounts("1, 0");
     const credits = open(

@@ -1,4 +1,5 @@
 /** One copy of a random table gets random calls through a backed cache, and another gets the same as plain statements. */
+import { isDeepStrictEqual } from "node:util";
 import * as fc from "fast-check";
 import { defaults, escapeIdentifier, type Pool, types } from "pg";
 import { expect, onTestFinished } from "vitest";
@@ -202,22 +203,26 @@ export async function compareWithPlainSql(seed: number, url: string, isPooled = 
         delete: () => backed.delete(id),
       };
       const refusal = await errorOf(calls[call]?.() ?? backed.set(id, written));
-      // An array is JSON for a JSON column, so the plain program has to say so.
-      const parameters = values.map((value, i) =>
-        Array.isArray(value) && /^(jsonb?|document)$/.test(chosen[i]!.type) ? JSON.stringify(value) : value,
-      );
-      const statement = runPlain(
-        app,
-        plain,
-        id,
-        chosen,
-        call === "delete" ? undefined : parameters,
-        only !== undefined,
-      );
-      const failure = await errorOf(statement);
+      const [before] = (await app.query(`SELECT * FROM ${plain} WHERE id = $1`, [id])).rows;
+      const write = (some: typeof chosen) => {
+        // An array is JSON for a JSON column, so the plain program has to say so.
+        const parameters = some.map(({ name, type }) =>
+          Array.isArray(given[name]) && /^(jsonb?|document)$/.test(type)
+            ? JSON.stringify(given[name])
+            : given[name],
+        );
+        return errorOf(
+          runPlain(app, plain, id, some, call === "delete" ? undefined : parameters, only !== undefined),
+        );
+      };
+      const failure = await write(chosen);
       if (refusal !== undefined) {
         expect(refusal.code, `${refusal.message}\n${log.join("\n")}`).toMatch(/^(FIELD|KEY)_INVALID$/);
         expect(failure, `${refusal.message}\n${log.join("\n")}`).toBeDefined();
+      } else if (failure !== undefined && (before !== undefined || !only)) {
+        // Only the cache can write back a value that it has read, whatever its type and the role.
+        const changed = chosen.filter(({ name }) => !isDeepStrictEqual(before?.[name], given[name]));
+        expect(await write(changed), log.join("\n")).toBeUndefined();
       }
     }
     const [row] = (await app.query(`SELECT * FROM ${plain} WHERE id = $1`, [id])).rows;
