@@ -68,8 +68,8 @@ export interface LogReading {
   /** The OIDs of the tables that `fingerprint` covers, as an array's text, and their {@link loggingVersionSql}. */
   readonly relations: string;
   readonly logging_version: string;
-  /** The value of {@link ChangeLog.definitionsSql}. */
-  readonly definitions: string | null;
+  /** The value of {@link ChangeLog.versionSql}. */
+  readonly definitions: string;
   readonly tables: readonly CatalogTable[];
 }
 
@@ -113,15 +113,16 @@ const writersSql = `WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE gra
 
 export class ChangeLog {
   readonly sqlNames: readonly string[];
-  /** An expression for the version of the functions, types and roles, which only an attached driver needs. */
-  definitionsSql = "NULL";
+  /** An expression for the version of the functions, views, types and roles. Only {@link read} needs it. */
+  readonly versionSql: () => string;
   readonly #database: Database;
   readonly #objects: Objects;
   readonly #catalogSql: string;
   #last: LogReading | undefined;
   #isInstalled = false;
 
-  constructor(database: Database, objects: Objects, tables: TableChoice) {
+  constructor(database: Database, objects: Objects, tables: TableChoice, versionSql = (): string => "NULL") {
+    this.versionSql = versionSql;
     this.#database = database;
     this.#objects = objects;
     this.sqlNames = isAuto(tables) ? [] : Array.from(tables.values(), ({ sqlName }) => sqlName);
@@ -239,7 +240,7 @@ export class ChangeLog {
     return `current_database() AS database, current_user AS role, current_schemas(false) AS search_path,
       pg_current_snapshot() AS snapshot, ${nowMsSql} AS at_ms, (${head}) AS head, ${since === undefined ? "'[]'::json" : changesSql(log, since)} AS changes,
       ${relations}::text AS relations, ${loggingVersionSql(this.#objects, relations)} AS logging_version,
-      ${fingerprintSql} AS fingerprint, ${this.definitionsSql} AS definitions, ${withTables ? tablesSql : "NULL"} AS tables`;
+      ${fingerprintSql} AS fingerprint, ${this.versionSql()} AS definitions, ${withTables ? tablesSql : "NULL"} AS tables`;
   }
 
   /** Selects all columns in one snapshot. */

@@ -83,7 +83,7 @@ export class Coverage {
 
   /** A result's tags. `reads` must have no gap. A table with unrecognized or too many values is tagged as read whole. */
   tagsOf(reads: readonly Read[], tags: Tags, ownTagCount: number): string[] {
-    const all = [unrestorableTag, tags.everything];
+    const all = [unrestorableTag, tags.everything, tags.definitions];
     const keys = new Set(reads.map(({ table }) => table));
     let reserved = ownTagCount + keys.size;
     for (const key of keys) {

@@ -21,7 +21,7 @@ export interface Cursor {
   readonly lost: readonly string[];
   /** The writers that were open when a gap ended. The log may lack their changes, so their end invalidates the table. */
   readonly writers: readonly Writer[];
-  /** See {@link LogReading.definitions}. Processes without an attached driver copy it from the previous cursor. */
+  /** See {@link LogReading.definitions}. Missing if only processes of 0.10.0 without an attached driver have stored the cursor. */
   readonly definitions?: string | undefined;
 }
 
@@ -40,7 +40,7 @@ export interface Advance {
 
 const lostMax = 200;
 
-/** The part of {@link LogReading.definitions} whose change outdates all results of an attached driver. */
+/** The part of {@link LogReading.definitions} whose change outdates all results. */
 export function resultsVersionOf(definitions: string): string {
   return definitions.split(" ")[0]!;
 }
@@ -62,12 +62,11 @@ export function advance(
   tags: Tags,
   isSync: boolean,
 ): Advance {
-  const { snapshot, tables, head } = reading;
+  const { snapshot, tables, head, definitions } = reading;
   const { fingerprints } = indexOf(tables);
   // Most readings only add rows to the catalog from which the cursor was made.
   const isSameCatalog = cursor?.fingerprints === fingerprints;
   const lost = isSameCatalog ? cursor.lost : lostTables(cursor, tables);
-  const definitions = reading.definitions ?? cursor?.definitions;
   const next = {
     snapshot,
     fingerprints,
@@ -91,7 +90,7 @@ export function advance(
   const { invalidated, columns } = tagsOf(changes, tags);
   if (definitions !== cursor.definitions) {
     invalidated.push(tags.statements);
-    if (resultsVersionOf(definitions!) !== resultsVersionOf(cursor.definitions ?? ""))
+    if (resultsVersionOf(definitions) !== resultsVersionOf(cursor.definitions ?? ""))
       invalidated.push(tags.definitions);
     return { invalidated, isCatalogChanged: true, next };
   }

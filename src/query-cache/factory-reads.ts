@@ -19,7 +19,6 @@ export class Seen {
   readonly tables = new Map<string, Relation>();
   /** Where its statements have run. */
   readonly origins = new Set<string>();
-  hasView = false;
   /** Why one of its statements may have returned what other callers must not get. */
   refusal: Refusal | undefined;
   readonly #reads: readonly Read[];
@@ -43,8 +42,7 @@ export class Seen {
       if (relation.obstacle === "systemTable") continue;
       if (relation.obstacle === "temporary" || relation.is_filtered)
         this.refusal ??= unwatchedBecause(relation.is_filtered ? "rowSecurity" : "temporary", relation.name);
-      else if (relation.is_followed) this.hasView = true;
-      else this.tables.set(relation.oid, relation);
+      else if (!relation.is_followed) this.tables.set(relation.oid, relation);
     }
   }
 }

@@ -183,8 +183,6 @@ export class QueryReader {
     }
     this.#recordNeeds(reads, state);
     const extra = [...seen.nestedTags];
-    // Redefining a view invalidates this tag.
-    if (seen.hasView) extra.push(tags.statements);
     const isExtended = reads.length + extra.length > query.reads.length;
     const ownCount = isExtended ? ((context as Partial<FactoryCall<unknown>>).tagCount ?? 0) : 0;
     const otherCount = defaultTagCount + (query.options.tags?.length ?? 0) + ownCount + extra.length;

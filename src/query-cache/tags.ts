@@ -7,9 +7,9 @@ import { shortHash } from "./column-values.ts";
 export class Tags {
   /** Every result has this tag. */
   readonly everything: string;
-  /** Invalidated by any change of the definitions, including a table's first triggers. */
+  /** Invalidated by any change of the definitions, including a table's first triggers. Only results that 0.10.0 has stored have it. */
   readonly statements: string;
-  /** Every result of an attached driver has this tag. It stays valid when a table gets its triggers. */
+  /** Every result has this tag too. A change of the definitions invalidates it, unless a table has only got its triggers. */
   readonly definitions: string;
   readonly #prefixes = new Map<string, string>();
 

@@ -27,7 +27,7 @@ test.each([
     "WITH gone AS (DELETE FROM products WHERE id = 7) DELETE FROM categories WHERE id = 2",
     [seven, eight, tea, coffee, whole, categories],
   ],
-  ["CREATE VIEW cheap AS TABLE products; DELETE FROM cheap WHERE id = 7", [seven, tea, whole]],
+  ["DELETE FROM cheap WHERE id = 7", [seven, tea, whole]],
   ["BEGIN; SAVEPOINT a; DELETE FROM products WHERE id = 7; RELEASE a; COMMIT", [seven, tea, whole]],
   ["INSERT INTO products SELECT generate_series(101, 200), 1", [tea, whole]],
   ["INSERT INTO products SELECT generate_series(101, 201), 1", products],
@@ -43,6 +43,7 @@ test.each([
   ["CREATE TABLE unrelated (id int)", []],
 ])("exactly the affected results are invalidated by %s", async (statement, expected) => {
   const { queries, sql } = await installed();
+  await sql("CREATE VIEW cheap AS TABLE products");
   expect(await invalidatedBy(queries, () => sql(statement), all)).toEqual(expected);
 });
 
@@ -276,4 +277,71 @@ test("reads counts as it was at the call, also beside many tags of the applicati
   await sql("DELETE FROM products WHERE id = 7");
   await queries.sync();
   expect(await read("new")).toBe("new");
+});
+
+const fn = (name: string, body: string, language = "sql") =>
+  `CREATE OR REPLACE FUNCTION ${name} RETURNS int LANGUAGE ${language} AS '${body}'`;
+const [one, two] = [fn("f()", "SELECT 1"), fn("f()", "SELECT 2")];
+const view = (name: string, value: string) => `CREATE OR REPLACE VIEW ${name} AS SELECT ${value} AS n`;
+const operator = (name: string) => `CREATE OPERATOR ### (LEFTARG = int, RIGHTARG = int, FUNCTION = ${name})`;
+
+test.each([
+  ["replaces a function", one, "SELECT f()", two],
+  ["drops and recreates a function", one, "SELECT f()", `DROP FUNCTION f; ${two}`],
+  ["replaces a function of a view", `${one}; ${view("v", "f()")}`, "TABLE v", two],
+  ["replaces a function of a function", `${one}; ${fn("g()", "SELECT f()")}`, "SELECT g()", two],
+  [
+    "replaces a PL/pgSQL function",
+    fn("f()", "BEGIN RETURN 1; END", "plpgsql"),
+    "SELECT f()",
+    fn("f()", "BEGIN RETURN 2; END", "plpgsql"),
+  ],
+  ["overloads a function", fn("f(bigint)", "SELECT 1"), "SELECT f(0)", fn("f(int)", "SELECT 2")],
+  [
+    "recreates an operator",
+    operator("int4smaller"),
+    "SELECT 1 ### 2",
+    `DROP OPERATOR ### (int, int); ${operator("int4larger")}`,
+  ],
+  ["replaces a view", view("v", "1"), "TABLE v", view("v", "2")],
+  [
+    "swaps two views",
+    `${view("v", "1")}; ${view("w", "2")}`,
+    "TABLE v",
+    "ALTER VIEW v RENAME TO old; ALTER VIEW w RENAME TO v",
+  ],
+  [
+    "swaps two columns of a view",
+    view("v", "2 AS m, 1"),
+    "SELECT n FROM v",
+    "ALTER VIEW v RENAME n TO old; ALTER VIEW v RENAME m TO n",
+  ],
+])("a result follows a migration that %s, without an attached driver", async (_, setUp, query, migration) => {
+  const { queries, open, sql } = await installed();
+  await sql(setUp);
+  await queries.sync();
+  let loadCount = 0;
+  const factory = () => sql(query).then(([row]) => [Object.values(row)[0], ++loadCount]);
+  const read = (from = queries) => from.getOrSet("n", factory, { ttl: "1h", reads: seven });
+  expect(await read()).toEqual([1, 1]);
+  expect(await read()).toEqual([1, 1]);
+  await sql(migration);
+  // This process has never seen the earlier definitions.
+  expect(await read(open())).toEqual([2, 2]);
+  expect(await read()).toEqual([2, 2]);
+});
+
+test("a load that overlaps the replacement of a function isn't stored", async () => {
+  const { queries, open, sql } = await installed();
+  await sql(one);
+  const read = (factory: () => unknown) => queries.getOrSet("f", factory, { ttl: "1h", reads: seven });
+  await read(() => sql("SELECT f()").finally(() => sql(two).then(() => open().sync())));
+  expect(await read(() => sql("SELECT f()"))).toEqual([{ f: 2 }]);
+});
+
+test("a result survives new tables, temporary tables and the refresh of a materialized view", async () => {
+  const { queries, sql } = await installed();
+  await sql("CREATE MATERIALIZED VIEW prices AS TABLE products");
+  const change = "CREATE TABLE a (id int); CREATE TEMP TABLE b (id int); REFRESH MATERIALIZED VIEW prices";
+  expect(await invalidatedBy(queries, () => sql(change))).toEqual([]);
 });

@@ -35,7 +35,6 @@ test.each([
   "ALTER TABLE products ADD stock int DEFAULT 5",
   "ALTER TABLE products RENAME price TO cost",
   "ALTER TABLE products DROP price",
-  "CREATE POLICY cheap ON products USING (price < 5)",
   "CREATE TABLE base (price int); ALTER TABLE products INHERIT base; DELETE FROM base; ALTER TABLE products NO INHERIT base",
 ])("only the table's results are invalidated, and are cached again, after %s", async (migration) => {
   const { queries, sql } = await installed();
@@ -82,6 +81,13 @@ test.each([
 ])("all results are invalidated after %s", async (change) => {
   const { queries, sql } = await installed();
   expect(await invalidatedBy(queries, () => sql(change), [seven, categories])).toHaveLength(2);
+  await expectCached(queries);
+});
+
+test("a new policy invalidates all results, like any other definition", async () => {
+  const { queries, sql } = await installed();
+  const migration = () => sql("CREATE POLICY cheap ON products USING (price < 5)");
+  expect(await invalidatedBy(queries, migration, [seven, categories])).toEqual([seven, categories]);
   await expectCached(queries);
 });
 

@@ -89,11 +89,16 @@ const referenceSystemsSql = `(SELECT ${digest(`ARRAY(SELECT word FROM ts_stat(fo
     'SELECT array_to_tsvector(ARRAY[concat(xmin, ''/'', count(*))]) FROM %s GROUP BY xmin', oid::regclass)) ORDER BY word COLLATE "C")::text`)}
   FROM ${referenceTableSql} WHERE is_readable)`;
 
+/** Changes when a view or one of its columns is renamed, which leaves its rule as it is. Null without views. */
+const viewNamesSql = `(SELECT string_agg(concat(c.xmin, ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum)), '' ORDER BY c.oid)
+  FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class WHERE r.oid >= ${firstUserOid} AND relkind = 'v')`;
+
 /**
  * An SQL expression that changes with the definitions and the roles' privileges. It is the same for all roles that see `spatial_ref_sys`.
  * Only its second word changes when a table gets its triggers, unless another relation has the same name.
+ * Below feature level 11, it must have the value that release 0.10.0 computes, because both store it in the same cursor.
  */
-export function versionSql(objects: Objects): string {
+export function versionSql(objects: Objects, hasLevel11: boolean): string {
   const rows = [
     ...["operator", "cast", "amproc", "collation", "rewrite"].map(
       (name) => `pg_${name} WHERE oid >= ${firstUserOid}`,
@@ -106,6 +111,7 @@ export function versionSql(objects: Objects): string {
     "pg_database WHERE datname = current_database()",
   ];
   const versions = rows.map((from) => `ARRAY(SELECT xmin::text::bigint FROM ${from} ORDER BY 1)`);
+  if (hasLevel11) versions.push(viewNamesSql);
   const names = (condition: string): string =>
     `ARRAY(SELECT (relnamespace, relname) FROM names WHERE ${condition} ORDER BY relnamespace, relname)`;
   return `(WITH names AS (SELECT relnamespace, relname, count(*) OVER (PARTITION BY relname) FROM ${namesakes(objects)})
@@ -176,13 +182,13 @@ const typesSql = `types (oid) AS (SELECT oid FROM pg_type t WHERE typtype = 'e' 
     UNION SELECT t.oid FROM pg_type t JOIN types ON types.oid = coalesce(nullif(typbasetype, 0), typelem))`;
 
 /** One statement, whose column `json` is a {@link DefinitionsReply}. The built-in operators all depend only on settings. */
-export function definitionsSql(objects: Objects): string {
+export function definitionsSql(objects: Objects, version: string): string {
   const byName = (rows: string): string =>
     `(SELECT json_object_agg(name, effect) FROM (SELECT name, max(effect) AS effect FROM (${rows}) objects (name, effect) GROUP BY name) names)`;
   return `WITH RECURSIVE declared AS MATERIALIZED (${functionsSql}), implicit AS (${implicitSql}),
     bodies AS (SELECT * FROM (${bodiesSql}) candidates WHERE total_bytes <= ${sourceBytesMax}),
     ${usesSql}, ${effectsSql}, ${typesSql}
-  SELECT to_json(reply) AS json FROM (SELECT ${versionSql(objects)} AS version, ${rolesSql} AS roles,
+  SELECT to_json(reply) AS json FROM (SELECT ${version} AS version, ${rolesSql} AS roles,
     ${referenceSystemsSql} AS reference_systems, date_part('epoch', clock_timestamp()) AS read_at,
     ${byName("SELECT name, effect FROM functions")} AS functions,
     ${byName("SELECT name, effect FROM functions JOIN pg_type t ON t.oid = first_type WHERE typcategory = 'C' OR typname ~ '^(any|record$)'")} AS row_functions,

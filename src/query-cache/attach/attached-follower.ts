@@ -2,7 +2,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { sqlStateOf } from "../../coordination/postgres/errors.ts";
 import { Definitions } from "../analysis/definitions.ts";
-import { definitionsSql, extensionSettingsSql, versionSql } from "../analysis/definitions-sql.ts";
+import { definitionsSql, extensionSettingsSql } from "../analysis/definitions-sql.ts";
 import type { Database } from "../database.ts";
 import {
   type CatchUpState,
@@ -74,17 +74,18 @@ export class AttachedFollower extends Follower {
 
   /** Without the log, a statement that uses a new type or function would never ask for triggers. */
   async #keepDefinitionsCurrent(): Promise<void> {
-    const { database, installer, objects } = this.#parts;
+    const { database, installer, log } = this.#parts;
     if (installer === undefined) return;
     const { version, origin } = (await database.query(
-      `SELECT ${versionSql(objects)} AS version, ${originSql} AS origin`,
+      `SELECT ${log.versionSql()} AS version, ${originSql} AS origin`,
     ))!;
     this.origin = origin!;
     if (version !== this.definitions?.id) this.definitions = await this.#load();
   }
 
   async #load(): Promise<Definitions> {
-    const row = await this.#parts.database.query(definitionsSql(this.#parts.objects));
+    const { database, log, objects } = this.#parts;
+    const row = await database.query(definitionsSql(objects, log.versionSql()));
     return new Definitions(JSON.parse(row!.json!), this.definitions);
   }
 

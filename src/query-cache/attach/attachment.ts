@@ -1,7 +1,6 @@
 /** Decides for each of the application's statements whether it may use the cache. Loaded lazily by `QueryCache.attach`. */
 import { type Runtime, settledWithin, type Timer } from "../../base/runtime.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
-import { versionSql } from "../analysis/definitions-sql.ts";
 import { type Assessment, atLeast, Effect } from "../analysis/effect.ts";
 import { loadParser, type Parse } from "../analysis/parser.ts";
 import type { Syntax } from "../analysis/syntax.ts";
@@ -36,7 +35,6 @@ export class Attachment {
   #isInUse = false;
 
   constructor(shared: SharedParts, parse: Parse) {
-    shared.log.definitionsSql = versionSql(shared.objects);
     this.parts = createAttachedParts(shared, parse);
     this.parse = parse;
     this.#shared = shared;

@@ -3,6 +3,7 @@ import type { RingcacheError } from "../../base/errors.ts";
 import { machineMemoryBytes } from "../../base/machine.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { QueryBackend } from "../../library/query-backend.ts";
+import { versionSql } from "../analysis/definitions-sql.ts";
 import type { SharedParts } from "../attach/parts.ts";
 import { ChangeLog } from "../change-log.ts";
 import { Database, type DatabaseTarget } from "../database.ts";
@@ -43,7 +44,7 @@ export function createParts(
   const { runtime } = host;
   const objects = new Objects(target.schema);
   const database = new Database(target, runtime, catchUpTimeoutMs);
-  const log = new ChangeLog(database, objects, tables);
+  const log = new ChangeLog(database, objects, tables, () => versionSql(objects, host.hasLevel11));
   const signals = new Signals(backend, log, target.schema);
   const warnings = new QueryWarnings(host, target.location, isAuto(tables));
   const installer = isAuto(tables)
