@@ -21,6 +21,10 @@ export const otherServer: Refusal = {
   message: "the connection leads to another database or server",
   refusal: "otherDatabase",
 };
+export const unknownServer: Refusal = {
+  message:
+    "behind a proxy, its server is unknown. Use a single query without a cursor, and declare its functions STABLE",
+};
 export const unreadable: Refusal = { message: "the connection's settings or roles can't be read" };
 export const failed: Refusal = { message: "it has failed" };
 

@@ -39,6 +39,9 @@ export class Syntax {
   /** Whether the text is valid and has only queries and DML, in which every value is a literal or a parameter. */
   isQuery = true;
   isSingle = false;
+  readonly isParsed: boolean;
+  /** It can return rows of tables that `sources` lacks, even without a function. */
+  hidesReads = false;
   /** The text was only searched, and may have further statements. */
   isSkimmed = false;
   readonly relations = new Set<string>();
@@ -58,6 +61,7 @@ export class Syntax {
 
   /** `tree` is undefined for a statement that wasn't parsed. */
   constructor(tree: Sql.ParseResult | undefined, unparsedReason = "it can't be parsed") {
+    this.isParsed = tree !== undefined;
     const columns: string[][] = [];
     const scalars = new Set<string | undefined>();
     const visit = (name: string, node: object): boolean => {
@@ -69,6 +73,7 @@ export class Syntax {
     if (tree === undefined || !walk(tree, visit)) {
       this.#raise(Effect.ddl, tree === undefined ? unparsedReason : "it is nested too deeply");
       this.isQuery = false;
+      this.hidesReads = true;
     } else if (tree.stmts?.length === 1) this.isSingle = true;
     else this.#raise(Effect.readOnly, "it is not a single statement");
     for (const parts of columns) {
@@ -111,6 +116,7 @@ export class Syntax {
     const commitsAnother = (node as Sql.TransactionStmt).kind === "TRANS_STMT_COMMIT_PREPARED";
     this.#raise(commitsAnother ? Effect.ddl : effect, refusal);
     if (/(?<!^Insert|^Update|^Delete|^Merge)Stmt$/.test(name)) this.isQuery = false;
+    if (/^(Fetch|Execute|Copy)Stmt$/.test(name)) this.hidesReads = true;
   }
 
   #raise(effect: Effect, refusal: string): void {

@@ -2,10 +2,12 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { Effect, higherOf } from "../analysis/effect.ts";
 import type { Parameter } from "../analysis/operands.ts";
+import { failed, type Refusal, unknownServer } from "../refusals.ts";
 import type { Savings } from "../statistics/savings.ts";
 import type { ShapeStats } from "../statistics/shape-stats.ts";
 import type { Budget } from "./budget.ts";
-import { hasPipelinedQueries, type PgClient, preparedTextOf } from "./driver.ts";
+import { backendSql, leadsToBackend } from "./context.ts";
+import { hasPipelinedQueries, isPlain, type PgClient, preparedTextOf } from "./driver.ts";
 import type { Call, Submitted } from "./hooks.ts";
 import { KeepAlive } from "./keep-alive.ts";
 import { ConnectionChecks, type LogChecks } from "./log-checks.ts";
@@ -58,6 +60,8 @@ export class ClientSession {
   /** The server has described the columns of the command that is running. */
   #hasColumns = false;
   #hasFailed = false;
+  /** Set while a query runs after its check. */
+  #onFailure: ((refusal: Refusal) => void) | undefined;
   #timing: { readonly stats: ShapeStats; readonly fromMs: number } | undefined;
   /** The highest effect since the last transaction ended. */
   #effect: Effect;
@@ -142,23 +146,42 @@ export class ClientSession {
     return syntax.isSingle && (parameters.length > 0 || !/\$\d|\\'/.test(text));
   }
 
+  /** A factory could return a streamed row before the check behind it has ended. */
+  mayCheckFactory(execution: Execution): boolean {
+    return isPlain(execution.call) && !this.#isStreamed && this.mayCheckBehind(execution);
+  }
+
   /** See {@link MessageInterceptor.check}. */
   sendChecked(
     { call, statement: { stats, text }, parameters }: Execution,
     columns: string,
     onChecked: (checked: Checked) => void,
-    miss?: Pick<CheckedStatement, "recording" | "isDirect">,
+    options?: Pick<CheckedStatement, "recording" | "isDirect" | "hasEffects">,
   ): void {
     const name = (preparedTextOf(call) === undefined && call.query.name) || undefined;
     this.#startTiming(stats);
-    this.interceptor.check({ text, values: parameters, name, ...miss }, columns, onChecked);
+    this.interceptor.check({ text, values: parameters, name, ...options }, columns, onChecked);
   }
 
-  /** For a statement that can't share a transaction with its check. */
+  /**
+   * For a statement that can't share a transaction with its check, or whose effects a failing check would undo. A proxy may send the
+   * statement to another server, so a check that has succeeded is then repeated behind it. `onChecked` may be called twice.
+   */
   sendAfterCheck(execution: Execution, columns: string, onChecked: (checked: Checked) => void): void {
-    this.interceptor.check(undefined, columns, (checked) => {
-      onChecked(checked);
-      this.#runtime.soon(() => this.sendLate(execution));
+    const { isSingle, targets } = execution.statement.syntax;
+    // A standby would reject a write.
+    const isWrite = isSingle && targets.size > 0;
+    this.interceptor.check(undefined, `${columns}, ${backendSql}`, (checked) => {
+      const mayStray = "row" in checked && !isWrite && !leadsToBackend(this.#client, checked.row.slice(-3));
+      // Without parameters, `pg` uses the simple protocol. Only there does Pgpool-II reliably report a failed commit.
+      const repeats = mayStray && execution.parameters.length > 0 && this.mayCheckFactory(execution);
+      onChecked(mayStray && !repeats ? unknownServer : checked);
+      this.#onFailure = onChecked;
+      this.#runtime.soon(() => {
+        if (!repeats) this.sendLate(execution);
+        else if (this.isPending(execution.call))
+          this.sendChecked(execution, columns, onChecked, { hasEffects: true });
+      });
     });
   }
 
@@ -183,6 +206,7 @@ export class ClientSession {
     if (name === "readyForQuery") return this.#onReady(message.status === "I");
     if (name === "errorMessage" || (this.#isStreamed && this.#effect >= Effect.lock))
       this.#suspendHits(message);
+    if (name === "errorMessage" || isDisconnect(name)) this.#onFailure?.(failed);
     if (name === "rowDescription") this.#hasColumns = true;
     else if (name === "parameterStatus") this.context.forget();
     else if (name === "errorMessage") {
@@ -224,7 +248,7 @@ export class ClientSession {
     // If a failed statement had committed, `#observe` has already delayed its error until the signal.
     const mayHaveCommitted = !this.#hasFailed && (this.#hasCommitted || (isIdle && !this.#isRolledBack));
     if (!this.#hasFailed) this.#timing?.stats.time.record(this.#runtime.monotonicMs() - this.#timing.fromMs);
-    this.#timing = undefined;
+    this.#timing = this.#onFailure = undefined;
     this.keepAlive.recordReply();
     this.isIdle = isIdle;
     this.#hasFailed = this.#hasColumns = this.#hasCommitted = this.#isRolledBack = false;

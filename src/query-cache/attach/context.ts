@@ -22,7 +22,7 @@ export interface Context extends Pick<ContextReply, "origin" | "database" | "sch
   /** Why the session can't use the cache. */
   readonly refusal: string | undefined;
   readonly isPooled: boolean;
-  /** The server sees the client's own TCP port, so no proxy can send a statement elsewhere. */
+  /** See {@link leadsToBackend}. */
   readonly isDirect: boolean;
   /** An expression whose value is `expected` as long as this context applies. Behind a pooler, it costs as much as a probe. */
   readonly check: { readonly sql: string; readonly expected: string };
@@ -76,26 +76,24 @@ const contextSql = ({
 /** Checks a direct connection's context. Apart from its own statements, only a reload or access to a schema changes it. */
 const directCheckSql = "pg_catalog.concat(pg_catalog.pg_conf_load_time(), pg_catalog.current_schemas(true))";
 
+/** Two columns for {@link leadsToBackend}. */
+export const backendSql = "pg_catalog.pg_backend_pid(), pg_catalog.inet_client_port()";
+
+/** Whether the server sees the client's own TCP port, so that no proxy can send a statement elsewhere. */
+export function leadsToBackend({ processID, connection }: PgClient, [pid, port]: readonly string[]): boolean {
+  return pid === String(processID) && port === String(connection.stream.localPort);
+}
+
 export function probeSql(state: AttachedState): string {
-  return `SELECT ${contextSql(state)}, ${directCheckSql}, pg_catalog.pg_backend_pid(),
-    date_part('epoch', current_setting('idle_session_timeout', true)::interval) * 1000, pg_catalog.inet_client_port()`;
+  return `SELECT ${contextSql(state)}, ${directCheckSql},
+    date_part('epoch', current_setting('idle_session_timeout', true)::interval) * 1000, ${backendSql}`;
 }
 
 /** Parses the result of {@link probeSql}. A pooler is detected by announcing a process ID that isn't the backend's. */
-export function contextOf(
-  row: readonly string[],
-  { processID, connection }: PgClient,
-  state: AttachedState,
-): Context {
-  const [json, checked, pid, idleTimeoutMs, port] = row as [
-    string,
-    string,
-    string,
-    string | null,
-    string | null,
-  ];
+export function contextOf(row: readonly string[], client: PgClient, state: AttachedState): Context {
+  const [json, checked, idleTimeoutMs, ...backend] = row as [string, string, string | null, ...string[]];
   const { is_altered, refusal, ...identity } = JSON.parse(json) as ContextReply;
-  const isPooled = pid !== String(processID);
+  const isPooled = backend[0] !== String(client.processID);
   return {
     ...identity,
     id: digestOf(state.definitions.version + JSON.stringify(identity)),
@@ -105,7 +103,7 @@ export function contextOf(
         ? "the connection has changed its role or settings behind a pooler"
         : undefined),
     isPooled,
-    isDirect: !isPooled && port === String(connection.stream.localPort),
+    isDirect: leadsToBackend(client, backend),
     check: isPooled ? { sql: contextSql(state), expected: json } : { sql: directCheckSql, expected: checked },
     keepAliveMs: Math.min(
       keepAliveMsMax[isPooled ? "pooled" : "direct"],

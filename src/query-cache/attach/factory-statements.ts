@@ -2,11 +2,12 @@
 
 import type { Definitions } from "../analysis/definitions.ts";
 import { Effect } from "../analysis/effect.ts";
+import { commandOf } from "../analysis/skim.ts";
 import type { Seen } from "../factory-reads.ts";
 import type { Refusal } from "../refusals.ts";
 import { resolveSql } from "../relations.ts";
 import type { ClientSession } from "./client-session.ts";
-import { isPlain, preparedTextOf } from "./driver.ts";
+import { preparedTextOf } from "./driver.ts";
 import type { Call, Submitted } from "./hooks.ts";
 import type { Checked } from "./message-interceptor.ts";
 import { parametersOf } from "./parameters.ts";
@@ -23,12 +24,13 @@ export interface FactoryStatement {
 
 export function sendInFactories(definitions: Definitions | undefined, sent: FactoryStatement): Submitted {
   const { call, session, statement, effect, factories } = sent;
-  const { sources, ctes, functions, isSkimmed } = statement.syntax;
+  const { sources, targets, ctes, functions, isQuery, hidesReads } = statement.syntax;
   const refuse = (refusal: Refusal): void => {
     for (const seen of factories) seen.refusal ??= refusal;
   };
-  if (session.isIdle && sources.size + functions.size === 0 && !isSkimmed)
-    return session.send(call, statement);
+  // Even a SELECT that names neither a table nor a function can read through an operator or a cast.
+  const mayRead = sources.size + functions.size > 0 || hidesReads || (isQuery && targets.size === 0);
+  if (session.isIdle && !mayRead) return session.send(call, statement);
   const parameters = obstacleOf(sent) ?? parametersOf(call);
   if (typeof parameters === "string") {
     refuse({ message: parameters });
@@ -48,7 +50,7 @@ export function sendInFactories(definitions: Definitions | undefined, sent: Fact
   const read = { call, statement, parameters };
   // A check that fails would undo what its statement has done.
   const isHarmless = effect <= Effect.readOnly && !functions.has("pg_notify");
-  if (isHarmless && isPlain(call) && session.mayCheckBehind(read)) session.sendChecked(read, check, record);
+  if (isHarmless && session.mayCheckFactory(read)) session.sendChecked(read, check, record);
   else session.sendAfterCheck(read, check, record);
   return null;
 }
@@ -57,7 +59,7 @@ function obstacleOf({ call, session, statement: { syntax, text } }: FactoryState
   // The transaction may have an old snapshot, uncommitted writes or another search path.
   if (!session.isIdle) return "it runs inside a transaction";
   if (call.client.pipeline) return "the client is in pipeline mode";
-  if (!syntax.isQuery && !syntax.isSkimmed) return "it is not a query";
+  if (syntax.isParsed ? !syntax.isQuery : commandOf(text) === undefined) return "it is not a query";
   // `pg` rejects such a call.
   return (call.query.text || text) === (preparedTextOf(call) ?? text) ? undefined : "its name isn't unique";
 }

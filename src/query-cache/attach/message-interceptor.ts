@@ -20,6 +20,8 @@ export interface CheckedStatement {
   readonly recording?: Recording;
   /** The connection is known to lead straight to the primary. Proving that takes as long as a simple statement. */
   readonly isDirect?: boolean;
+  /** An error of the check or of the commit undoes the statement's effects, so the client must get it. */
+  readonly hasEffects?: boolean;
 }
 
 /** The values of a check, and how long the database has taken for its statement. Or why nothing may be concluded from that statement. */
@@ -118,7 +120,7 @@ export class MessageInterceptor {
    * learns that the statement has ended. Without `own`, a trivial SELECT takes its place, and the client sees nothing.
    */
   check(own: CheckedStatement | undefined, columns: string, onChecked: (checked: Checked) => void): void {
-    const { text, values, name, recording, isDirect } = own ?? { text: "SELECT 1", values: [] };
+    const { text, values, name, recording, isDirect, hasEffects } = own ?? { text: "SELECT 1", values: [] };
     const connection = this.#connection;
     connection.stream.cork?.();
     if (name !== undefined) connection.parse({ name, text });
@@ -142,7 +144,11 @@ export class MessageInterceptor {
       if (row === undefined) end(unreadable);
       else end(row.at(-1) === null ? onStandby : { row, durationMs: 1_000 * Number(row.at(-1)) });
     });
-    const hideCheck: Consumer = (event, message) => hider(event, message) && event !== "readyForQuery";
+    const hideCheck: Consumer = (event, message) => {
+      if (hasEffects && event === "errorMessage") end(failed);
+      else return hider(event, message) && event !== "readyForQuery";
+      return false;
+    };
     const showStatement: Consumer = (event, message) => {
       if (event === "commandComplete") this.#consume = hideCheck;
       else if (event === "errorMessage" || isDisconnect(event)) end(failed);

@@ -250,6 +250,7 @@ test.for([
   ["CREATE MATERIALIZED VIEW prices AS TABLE products", "TABLE prices", "not a watched table"],
   ["", `BEGIN; UPDATE products SET price = 1; ${bySeven}; ROLLBACK`, "not a query"],
   ["", "SELECT 1 / 0 FROM products", "has failed"],
+  ["", "SELECT 1; SELECT 1 / 0 FROM products", "has failed"],
   ["another database", bySeven, "another database"],
 ])("after %j, a factory that runs %j isn't stored", async ([setUp, sql, reason]) => {
   const shop = await empty();
@@ -291,4 +292,33 @@ test("a factory is stored whichever way it reads, and follows the tables and the
   expect(await read()).toEqual([{ name: "mate" }]);
   await app.rows("CREATE OR REPLACE VIEW names AS SELECT upper(name) AS name FROM categories WHERE id = 1");
   expect(await read()).toEqual([{ name: "MATE" }]);
+});
+
+test("a result follows a replaced function within maxLag, and at once if the migration is attached", async () => {
+  const shop = await empty();
+  const define = (factor: number) =>
+    `CREATE OR REPLACE FUNCTION gross(int) RETURNS int STABLE LANGUAGE sql AS 'SELECT $1 * ${factor}'`;
+  await shop.sql(define(1));
+  const app = await attach(shop, { maxLag: 0 });
+  const other = await attach(shop);
+  const [read, readElsewhere] = [app, other].map((each) =>
+    resultOf(each, "gross", seven, () => each.rows("SELECT gross(price) FROM products WHERE id = 7")),
+  );
+  expect(await isStored(read!)).toBe(true);
+  await shop.sql(define(2));
+  expect([await read!(), await readElsewhere!()]).toEqual([[{ gross: 20 }], [{ gross: 20 }]]);
+  await app.rows(define(3));
+  expect(await readElsewhere!()).toEqual([{ gross: 30 }]);
+});
+
+test.for([
+  ["DECLARE prices CURSOR WITH HOLD FOR TABLE products", "FETCH ALL FROM prices"],
+  ["PREPARE names AS TABLE categories", "EXECUTE names"],
+  ["", "COPY categories TO STDOUT"],
+])("after %j, a factory that runs %j, which hides what it reads, isn't stored", async ([setUp, sql]) => {
+  const shop = await empty();
+  const app = await attach(shop);
+  await app.rows(setUp!);
+  expect(await isStored(resultOf(app, "key", seven, () => app.rows(sql!)))).toBe(false);
+  expect(shop.warnings).toEqual([expect.stringContaining("not a query")]);
 });

@@ -1,15 +1,36 @@
 /** The query cache beside a streaming standby, which replays exclusive locks and may answer with old rows. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { describe, expect, onTestFinished, test } from "vitest";
+import type { Client } from "pg";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { needsPrograms } from "../../support/requirements.ts";
-import { startPgpool } from "../../support/servers/postgres.ts";
+import { type PostgresServer, startPgBouncer, startPgpool } from "../../support/servers/postgres.ts";
 import { projectOf } from "../register/project.ts";
 import { seven, watched, withStandby } from "../shop.ts";
-import { attach, bySeven } from "./application.ts";
+import { type Application, attach, bySeven } from "./application.ts";
 
 const patiently = { interval: 20, timeout: 20_000 };
 const layouts =
   "SELECT DISTINCT tgfoid FROM pg_trigger WHERE tgrelid = 'products'::regclass AND NOT tgisinternal";
+
+const visits = (constraint: string) => `CREATE TABLE visits (id int ${constraint});
+  CREATE FUNCTION visit(int) RETURNS int LANGUAGE sql AS 'INSERT INTO visits VALUES ($1) RETURNING id'`;
+
+/** Factories insert 20 rows through a function, and fail to insert each again. */
+async function expectVisits({ queries, rows }: Application): Promise<void> {
+  for (let id = 0; id < 20; id++) {
+    const factory = () => rows({ text: "SELECT visit($1)", values: [id] });
+    const visit = (key: string) => queries.getOrSet(key + id, factory, { ttl: "1h", reads: seven });
+    expect(await visit("first")).toEqual([{ visit: id }]);
+    await expect(visit("second")).rejects.toThrow("duplicate key");
+  }
+}
+
+async function pauseReplay(standby: PostgresServer): Promise<void> {
+  await standby.sql("SELECT pg_wal_replay_pause()");
+  await expect
+    .poll(() => standby.sql("SELECT WHERE pg_get_wal_replay_pause_state() = 'paused'"))
+    .toHaveLength(1);
+}
 
 describe("a report on the standby doesn't stall replication", () => {
   test("when a table loses its triggers and gets them back", async (context) => {
@@ -78,10 +99,7 @@ test.for(["directly", "through Pgpool-II"])(
     const byId = { text: "SELECT price FROM products WHERE id = $1", values: [7] };
     const computed = () =>
       app.queries.getOrSet("price", () => app.rows(byId, client), { ttl: "1h", reads: seven });
-    await standby.sql("SELECT pg_wal_replay_pause()");
-    await expect
-      .poll(() => standby.sql("SELECT WHERE pg_get_wal_replay_pause_state() = 'paused'"))
-      .toHaveLength(1);
+    await pauseReplay(standby);
     await app.rows("UPDATE products SET price = 11");
     for (const query of [bySeven, byId]) await app.expectRefused(query, "standby", client);
     expect([await app.rows(byId, client), await computed()]).toEqual([[{ price: 10 }], [{ price: 10 }]]);
@@ -92,6 +110,83 @@ test.for(["directly", "through Pgpool-II"])(
     expect(await computed()).toEqual([{ price: 11 }]);
   },
 );
+
+describe("a factory's statement", () => {
+  const objects = `CREATE FUNCTION price_of(int) RETURNS int LANGUAGE sql AS 'SELECT price FROM products WHERE id = $1';
+    CREATE FUNCTION stable_price(int) RETURNS int STABLE LANGUAGE sql AS '${bySeven}';
+    CREATE OPERATOR ### (RIGHTARG = int, FUNCTION = stable_price)`;
+
+  /** Each way reads the price of product 7. */
+  async function waysOf({ pg, rows }: Application, on: Client) {
+    const { default: Cursor } = await import("pg-cursor" as string);
+    const padded = (length: number) => `${bySeven} AND '${"x".repeat(length)}' <> ''`;
+    let aliases = 0;
+    return {
+      cursor: () => on.query(new Cursor(bySeven)).read(10),
+      "row events": () =>
+        new Promise((resolve) => on.query(new pg.Query(bySeven)).on("row", (row) => resolve([row]))),
+      binary: () => rows({ text: bySeven.replace("7", "$1"), values: [7], binary: true } as never, on),
+      script: () => on.query(`SELECT 1; ${bySeven}`).then((results) => Object(results)[1].rows),
+      skimmed: () => rows(padded(20_000).replace("products", `products p${aliases++}`), on),
+      unparsed: () => rows(padded(100_000), on),
+      "stable function": () => rows("SELECT stable_price(7) AS price", on),
+      "volatile function": () => rows("SELECT price_of(7) AS price", on),
+      "volatile function with a parameter": () =>
+        rows({ text: "SELECT price_of($1) AS price", values: [7] }, on),
+      operator: () => rows("SELECT ### 7 AS price", on),
+    };
+  }
+
+  test.for(["directly", "through Pgpool-II"])(
+    "leaves no old row of a standby in a result, however it reads %s",
+    async (how, context) => {
+      needsPrograms(context, "postgres", ...(how === "directly" ? [] : ["pgpool"]));
+      const { shop, standby, replicated } = await withStandby();
+      await shop.sql(objects);
+      const proxy =
+        how !== "directly" &&
+        (await startPgpool(shop.server, standby, "both", ["write_function_list = 'nextval'"]));
+      if (proxy) onTestFinished(() => proxy.stop());
+      const app = await attach(shop);
+      const client = await app.connect({ connectionString: (proxy || standby).url });
+      await replicated();
+      await pauseReplay(standby);
+      await app.rows("UPDATE products SET price = 11");
+      const outdated: string[] = [];
+      for (const [name, factory] of Object.entries(await waysOf(app, client)))
+        for (let i = 0; i < (proxy ? 24 : 1); i++) {
+          const read = (load: () => unknown) =>
+            app.queries.getOrSet(name + i, load, { ttl: "1h", reads: seven });
+          expect(await read(factory), name).toEqual([{ price: expect.any(Number) }]);
+          if (Object(await read(() => app.rows(bySeven)))[0].price !== 11) outdated.push(name);
+        }
+      expect(outdated).toEqual([]);
+    },
+  );
+
+  test("behind PgBouncer is stored only if it can share a transaction with its check, or writes", async (context) => {
+    needsPrograms(context, "postgres", "pgbouncer");
+    const { shop } = await withStandby();
+    // This constraint fails at the commit, which follows the statement's check.
+    await shop.sql(`${objects}; ${visits("UNIQUE DEFERRABLE INITIALLY DEFERRED")}`);
+    const proxy = await startPgBouncer(shop.server, "transaction");
+    onTestFinished(() => proxy.stop());
+    const app = await attach({ ...shop, urlFor: () => proxy.url });
+    const read = (key: string, load: () => unknown) =>
+      app.queries.getOrSet(key, load, { ttl: "1h", reads: seven });
+    const write = () => app.rows("UPDATE categories SET name = upper(name)");
+    const stored: string[] = [];
+    for (const [name, way] of Object.entries({ ...(await waysOf(app, app.client)), write })) {
+      const factory = vi.fn<() => unknown>(way);
+      for (let i = 0; i < 2; i++) await read(name, factory);
+      if (factory.mock.calls.length === 1) stored.push(name);
+    }
+    expect(stored).toEqual(["stable function", "volatile function with a parameter", "operator", "write"]);
+    expect(shop.warnings).toEqual([expect.stringContaining("behind a proxy")]);
+
+    await expectVisits(app);
+  });
+});
 
 test("what the primary answers through Pgpool-II is cached, until a write", async (context) => {
   needsPrograms(context, "postgres", "pgpool");
@@ -122,6 +217,17 @@ test("no statement fails if Pgpool-II chooses a server for each", async (context
       expect(await read()).toEqual([{ n: Math.floor(1000 / n) }]);
     if (n % 5 === 0) await expect(app.rows({ ...query, values: [0] })).rejects.toThrow("division by zero");
   }
+});
+
+test("a factory's function that writes runs once through Pgpool-II, or reports its error", async (context) => {
+  needsPrograms(context, "postgres", "pgpool");
+  const { shop, standby, replicated } = await withStandby();
+  await shop.sql(visits("UNIQUE"));
+  await replicated();
+  const proxy = await startPgpool(shop.server, standby, "both");
+  onTestFinished(() => proxy.stop());
+  await expectVisits(await attach({ ...shop, urlFor: () => proxy.url }));
+  expect(await shop.sql("SELECT count(*)::int FROM visits")).toEqual([{ count: 20 }]);
 });
 
 test("Pgpool-II takes no check for a write, after which it would send a session to the primary", async (context) => {
