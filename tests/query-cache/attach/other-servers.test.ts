@@ -2,7 +2,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LogChecks } from "../../../src/query-cache/attach/log-checks.ts";
 import { needsPrograms } from "../../support/requirements.ts";
-import { ledgerOf, useServer, watched, withStandby } from "../shop.ts";
+import { ledgerOf, seven, useServer, watched, withStandby } from "../shop.ts";
 import { attach, bySeven } from "./application.ts";
 
 describe.each(["postgres-13", "pgvector"])("on the server %s", (program) => {
@@ -116,20 +116,31 @@ describe("on a server that hides some rows of a MERGE from triggers", () => {
 
   test.for([
     ["beside a write in WITH", beside],
+    [
+      "in WITH beside a write",
+      `WITH other AS (${merge} UPDATE SET price = 11) UPDATE products SET price = 21 WHERE id = 8`,
+    ],
     ["in a function", "SELECT f()"],
+    ["in a DO block", `DO $$BEGIN ${beside}; END$$`],
+    ["as a prepared statement", "EXECUTE p"],
     ["with a cascade", `${merge} DELETE`],
   ])("a MERGE %s invalidates its rows, and a plain write still spares the others", async ([, sql]) => {
     const shop = await empty();
     await shop.sql(`ALTER TABLE products ADD parent int REFERENCES products ON DELETE CASCADE;
-      UPDATE products SET parent = 7 WHERE id = 8; CREATE FUNCTION f() RETURNS void LANGUAGE sql AS '${beside}'`);
+      UPDATE products SET parent = 7 WHERE id = 8; CREATE FUNCTION f() RETURNS void LANGUAGE sql AS '${beside}';
+      PREPARE p AS ${beside}`);
     const app = await attach(shop);
+    const computed = () =>
+      app.queries.getOrSet("price", () => app.rows(bySeven), { ttl: "1h", reads: seven });
     await app.cached(bySeven);
     await app.rows("UPDATE products SET price = 22 WHERE id = 8");
     await app.cached("TABLE categories");
     expect(await app.isHit(bySeven)).toBe(true);
+    await computed();
     await shop.sql(sql!);
     await app.queries.sync();
-    expect(await app.rows(bySeven)).toEqual(sql!.endsWith("DELETE") ? [] : [{ price: 11 }]);
+    const rows = sql!.endsWith("DELETE") ? [] : [{ price: 11 }];
+    expect([await app.rows(bySeven), await computed()]).toEqual([rows, rows]);
   });
 });
 
