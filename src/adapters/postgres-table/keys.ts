@@ -4,10 +4,12 @@ import { dateOf } from "../../base/runtime.ts";
 /** Returns PostgreSQL's spelling of a key, or undefined if the column can't hold it. */
 type Spelling = (key: string, lengthMax: number) => string | undefined;
 
-function integerOf(key: string, bits?: number): string | undefined {
+function integerOf(key: string, bits = Infinity): string | undefined {
+  // A decimal digit takes less than 4 bits.
+  if (key.length < Math.min(bits, 64) / 4 && /^[1-9]\d*$/.test(key)) return key;
   if (!/^[+-]?\d{1,1000}$/.test(key)) return undefined;
   const value = BigInt(key);
-  return bits === undefined || BigInt.asIntN(bits, value) === value ? `${value}` : undefined;
+  return bits === Infinity || BigInt.asIntN(bits, value) === value ? `${value}` : undefined;
 }
 
 function stringOf(key: string, lengthMax: number): string | undefined {

@@ -16,7 +16,7 @@ import { type Definition, keyOf, matches, readDatabase, readDefinition, refuseTa
 import { digitsOf } from "./parameters.ts";
 import { type Connection, type TablePool, type TextResult, withConnection } from "./pool.ts";
 import { beginSql, commitChanges, keysOf, selectRows } from "./queries.ts";
-import { loadedValueOf, readValue, type Stored, serializerOf, textsIn, withoutChanges } from "./rows.ts";
+import { loadedOf, readValue, type Stored, serializerOf, textsIn, withoutChanges } from "./rows.ts";
 import { ensureVersions, raiseVersions } from "./versions.ts";
 import { setOf, updated } from "./writes.ts";
 
@@ -150,7 +150,7 @@ class PostgresTable implements Table<unknown> {
   }
 
   async hasValue(key: string): Promise<boolean> {
-    const values = await this.load([key]).catch((cause) => {
+    const values = await this.loadStored([key]).catch((cause) => {
       const message = `could not load ${described(key)} of ${this.definition.sql}: ${reasonOf(cause)}`;
       throw new RingcacheError("FACTORY_FAILED", message, { cause });
     });
@@ -160,15 +160,17 @@ class PostgresTable implements Table<unknown> {
   }
 
   readonly load = async (keys: string[]): Promise<Map<string, unknown>> => {
+    const loaded = await this.loadStored(keys);
+    return new Map(loaded.entries().map(([key, stored]) => [key, stored && this.readValue(stored)]));
+  };
+
+  readonly loadStored = async (keys: string[]): Promise<Map<string, Stored | undefined>> => {
     await this.prepare(false);
     const [result, definition] = await withConnection(this.pool, (connection) =>
       this.#select(connection, keys),
     );
-    return new Map(
-      textsIn(definition, result)
-        .entries()
-        .map(([key, texts]) => [key, loadedValueOf(definition, texts)]),
-    );
+    const rows = textsIn(definition, result);
+    return new Map(rows.entries().map(([key, texts]) => [key, loadedOf(definition, texts)]));
   };
 
   /** Resolves with the keys whose rows differ from their values, through a default, a trigger or a later version. */

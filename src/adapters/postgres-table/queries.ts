@@ -99,14 +99,14 @@ function writeOf(definition: Definition, change: UnsavedChange<unknown>, previou
   const base = bytes && storedIn(definition, bytes);
   const stored = value === undefined ? base : storedOf(definition, value, base);
   const replaces = stored !== undefined && BigInt(deletedVersion) > previous;
-  const write = { key, stored, replaces };
-  if (replaces) return { ...write, expectsRow: false };
+  const write = (expectsRow: boolean | undefined): Write => ({ key, stored, replaces, expectsRow });
+  if (replaces) return write(false);
   // One of the entry's earlier writes has been saved, so its origin is outdated.
   if (firstVersion !== undefined && previous >= BigInt(firstVersion))
-    return { ...write, expectsRow: previous > BigInt(deletedVersion) };
-  if (!origin) return { ...write, expectsRow: undefined };
+    return write(previous > BigInt(deletedVersion));
+  if (!origin) return write(undefined);
   // A column is written only after its row has been found, even if it had no value.
-  return { ...write, expectsRow: origin === Origin.value || definition.value !== undefined };
+  return write(origin === Origin.value || definition.value !== undefined);
 }
 
 /** Whether the column that is the value has been set to NULL. */

@@ -14,8 +14,11 @@ export type Row = Record<string, unknown>;
 export class Stored {
   readonly cells: Readonly<Record<string, Cell>>;
   readonly changed: readonly string[];
+  /** In the result of an update, the values that it has left unchanged, which needn't be parsed again. */
+  readonly unchanged: ReadonlyMap<string, unknown> | undefined;
 
-  constructor(cells: Stored["cells"], changed: Stored["changed"]) {
+  constructor(cells: Stored["cells"], changed: Stored["changed"], unchanged?: Stored["unchanged"]) {
+    this.unchanged = unchanged;
     this.cells = cells;
     this.changed = changed;
   }
@@ -34,7 +37,7 @@ export function serializerOf(table: { readonly definition: Definition }): Serial
     encode(value) {
       const { definition } = table;
       const { value: column } = definition;
-      // A loaded value is never saved, so it needs no text.
+      // The sum of an increment, or what a wrapper around `load` has returned.
       if (column && !isObject(value)) return jsonSerializer.encode(value);
       const { cells, changed } = value instanceof Stored ? value : storedOf(definition, value);
       if (column && !isObject(cells[column.name])) return jsonSerializer.encode(cells[column.name]);
@@ -49,7 +52,8 @@ export function readValue(definition: Definition, stored: Stored): unknown {
   const { cells } = stored;
   if (definition.value) return valueIn(definition, cells[definition.value.name]!) ?? undefined;
   const row: Row = { ...cells };
-  for (const name of Object.keys(row)) row[name] = valueIn(definition, cells[name]!);
+  for (const name of Object.keys(row))
+    row[name] = stored.unchanged?.get(name) ?? valueIn(definition, cells[name]!);
   bases.set(row, stored);
   return row;
 }
@@ -108,12 +112,14 @@ export function textsIn(definition: Definition, { rows }: TextResult): Map<strin
   return new Map(rows.map((texts) => [keyOf(definition, texts[definition.key.name]!), texts]));
 }
 
-/** The value of a loaded row. */
-export function loadedValueOf(definition: Definition, texts: TextRow): unknown {
+/** Undefined if one column is the value, and has none. */
+export function loadedOf(definition: Definition, texts: TextRow): Stored | undefined {
   const { columns, value: only } = definition;
-  if (only) return parsed(definition, only, texts[only.name]!)[1] ?? undefined;
-  const [cells, row]: [Record<string, Cell>, Row] = [{ ...texts }, { ...texts }];
-  for (const [name, column] of columns) [cells[name], row[name]] = parsed(definition, column, texts[name]!);
-  bases.set(row, new Stored(cells, []));
-  return row;
+  const cells: Record<string, Cell> = only ? { [only.name]: null } : { ...texts };
+  for (const name of Object.keys(cells)) {
+    const [cell, value] = parsed(definition, columns.get(name)!, texts[name]!);
+    if (only && (value ?? null) === null) return undefined;
+    cells[name] = cell;
+  }
+  return new Stored(cells, []);
 }

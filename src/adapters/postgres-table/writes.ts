@@ -41,7 +41,7 @@ export function setOf(table: Target, key: string, value: unknown): TableSet<unkn
     for (const [name, { isGenerated }] of definition.columns) if (isGenerated) givens.delete(name);
   return {
     sizeBytes: givens.values().reduce((sum, { text }) => sum + (text?.length ?? 0), 0),
-    whole: isComplete ? wholeOf(definition, key, givens) : undefined,
+    whole: isComplete || definition.value ? wholeOf(definition, key, givens) : undefined,
     over(before) {
       const base = bases.get(before as object);
       refuseRemoval(table.definition, base, removed);
@@ -59,7 +59,7 @@ export function setOf(table: Target, key: string, value: unknown): TableSet<unkn
 /** Undefined if the result, or the role's right to write it, depends on the table's row. */
 function wholeOf(definition: Definition, key: string, givens: Givens): Stored | undefined {
   const mayWrite = (one: Column): boolean => one.mayInsert && (one.mayUpdate || one === definition.key);
-  if (!definition.columns.values().every(mayWrite)) return undefined;
+  if (!definition.value && !definition.columns.values().every(mayWrite)) return undefined;
   try {
     const { cells, changed, unchecked } = draftOf(definition, key, givens);
     return unchecked.size === 0 ? new Stored(Object.fromEntries(cells), [...changed]) : undefined;
@@ -80,10 +80,10 @@ export function updated(
   const row = rowOf(definition, value);
   const base = definition.value ? undefined : bases.get(before as object);
   const givens = new Map<string, Given>();
-  let repeated = 0;
+  const unchanged = new Map<string, unknown>();
   for (const name of Object.keys(row)) {
     const cell = base?.cellOf(name);
-    if (cell !== undefined && isUnchanged(definition, name, cell, row[name])) repeated++;
+    if (cell !== undefined && isUnchanged(definition, name, cell, row[name])) unchanged.set(name, row[name]);
     else if (row[name] !== undefined) givens.set(name, givenOf(definition, name, row[name]));
   }
   const lacking = Object.keys(base?.cells ?? {}).filter(
@@ -91,9 +91,11 @@ export function updated(
   );
   // A copy of the row has had these columns removed. Any other result lists only the columns to change.
   const isCopy =
-    row === before || Object.hasOwn(row, definition.key.name) || (readsRow && repeated > lacking.length);
+    row === before ||
+    Object.hasOwn(row, definition.key.name) ||
+    (readsRow && unchanged.size > lacking.length);
   refuseRemoval(definition, base, isCopy ? lacking : lacking.filter((name) => Object.hasOwn(row, name)));
-  return completed(table, draftOf(definition, key, givens, base));
+  return completed(table, draftOf(definition, key, givens, base), unchanged);
 }
 
 function rowOf({ value: column }: Definition, value: unknown): Row {
@@ -178,8 +180,12 @@ function initialCellsOf(definition: Definition, key: string): Map<string, Cell> 
 }
 
 /** Lets PostgreSQL convert the unchecked texts as it does a parameter's: unlike a cast, `json_to_record` truncates nothing. */
-function completed({ definition, pool }: Target, { cells, changed, unchecked }: Draft): Merged<unknown> {
-  const stored = (): Stored => new Stored(Object.fromEntries(cells), [...changed]);
+function completed(
+  { definition, pool }: Target,
+  { cells, changed, unchecked }: Draft,
+  unchanged?: Stored["unchanged"],
+): Merged<unknown> {
+  const stored = (): Stored => new Stored(Object.fromEntries(cells), [...changed], unchanged);
   if (unchecked.size === 0) return stored();
   const columns = [...unchecked.keys()];
   for (const [column, text] of unchecked) {

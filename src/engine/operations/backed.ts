@@ -162,6 +162,9 @@ const put: Execute<"put"> = (keyspace, { keys, values, numbers, flags }) => {
   const isUnchanged = before?.isStale === false && before.writtenAt === expectedLsn;
   if ((flags & PutFlag.ifVersion) !== 0 && !isUnchanged) return notStored;
   if ((flags & PutFlag.ifAbsent) !== 0 && before !== undefined && !isNegative(before)) return notStored;
+  // From feature level 11 on.
+  if ((flags & PutFlag.ifPresent) !== 0 && (before?.isStale !== false || isNegative(before)))
+    return notStored;
   return storeUnsaved(keyspace, keys[0]!, before, {
     value: values[At.putUnsaved.value]!.buffer,
     flags: numbers[At.putUnsaved.entryFlags]!,

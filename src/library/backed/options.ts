@@ -41,7 +41,7 @@ export type Merged<V> = V | Promise<V>;
 /** @internal The value of a `set`, as it was at the call. */
 export interface TableSet<V> {
   readonly sizeBytes: number;
-  /** The result, if it doesn't depend on the key's present value. */
+  /** The result, if it doesn't depend on the key's cached value. */
   readonly whole: V | undefined;
   /** Throws FIELD_INVALID. */
   over(before: V | undefined): Merged<V>;
@@ -50,7 +50,11 @@ export interface TableSet<V> {
 /** @internal What `postgresTable` adds to `load` and `save`. Its `save` resolves with the keys whose rows differ from their values. */
 export interface Table<V> {
   readonly serializer: Serializer<V>;
+  /** These two are the options, unless the application has wrapped them. */
+  readonly load: unknown;
   readonly save: unknown;
+  /** Like `load`, but returns the values in their {@link Merged} form, which is faster to encode. */
+  loadStored(keys: string[]): Promise<ReadonlyMap<string, V | undefined>>;
   /** The names of the table and of the value's column. */
   readonly id: string;
   /** False if one column is the value. */
@@ -120,12 +124,14 @@ export function backedRulesOf<V>(options: BackedCacheOptions<V>): BackedRules<V>
   const ttlMs = requireDuration(ttl, "ttl", { code: "TTL_INVALID" });
   // Both work for many callers, so they must not join the transaction that one caller keeps in its async context.
   const context = new AsyncResource("ringcache.backedCache");
+  const table = options[tableOption];
+  const load = options.load === table?.load ? table.loadStored : options.load;
   return {
-    load: (keys) => context.runInAsyncScope(options.load, options, keys),
+    load: (keys) => context.runInAsyncScope(load, options, keys),
     save: (changes) => context.runInAsyncScope(save, options, changes),
     isReadOnly: save === refuseSave,
-    table: options[tableOption],
-    savesBytes: save === options[tableOption]?.save,
+    table,
+    savesBytes: save === table?.save,
     delayMs: Math.max(requireDuration(delay, "delay", { maxMs: 86_400_000 }), 1),
     expiry: ttlMs === 0 ? 0 : fromNow(ttlMs),
   };

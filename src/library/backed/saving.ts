@@ -26,11 +26,12 @@ export async function changeOf<V>(
   const version =
     writtenUs === 0 ? versionText({ ...write.version, isStale: false }) : tokenAtTime(writtenUs);
   if (isNegative(write)) return { key, version };
-  await scope.sourceCheck?.prepare(false);
+  if (!scope.rules.savesBytes) await scope.sourceCheck?.prepare(false);
   const bytes = await scope.codec.unpack(write);
   const value = scope.rules.savesBytes ? undefined : scope.codec.decode(spanOf(bytes), key);
   if (scope.rules.table === undefined) return { key, value: value as V, version };
-  const [deletedVersion, firstVersion] = [deletedUs, firstUs].map((us) => (us ? tokenAtTime(us) : undefined));
+  const deletedVersion = deletedUs ? tokenAtTime(deletedUs) : undefined;
+  const firstVersion = firstUs ? tokenAtTime(firstUs) : undefined;
   return { key, value: value as V, version, deletedVersion, firstVersion, origin, bytes };
 }
 

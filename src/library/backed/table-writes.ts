@@ -54,10 +54,11 @@ export class TableWrites<V> {
     const encoded = whole && scope.codec.encode(whole);
     const write = (rest: Limits | undefined): Promise<void> =>
       writer.inSequence(name, false, async (sequence) => {
-        // If the cache has no row, a whole one needs no load.
-        const isWhole = encoded && sequence.successor === undefined;
-        if (isWhole && (await writer.store(name, encoded, { if: "absent" }, rest, sequence)).stored)
-          return true;
+        // A whole row needs no load if the cache has none to merge with. A column's cached value shows that its row exists.
+        const { hasRows } = this.#table;
+        const isWhole = encoded && sequence.successor === undefined && (hasRows || scope.host.hasLevel11);
+        const put = { if: hasRows ? "absent" : "present" } as const;
+        if (isWhole && (await writer.store(name, encoded, put, rest, sequence)).stored) return true;
         const next: Next<V> = () => (sequence.successor === undefined ? value : undefined);
         return (await this.#update(this.#sets, name, next, (_, before) => over(before), rest)) !== undefined;
       });
