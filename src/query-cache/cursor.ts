@@ -90,8 +90,9 @@ export function advance(
   const { invalidated, columns } = tagsOf(changes, tags);
   if (definitions !== cursor.definitions) {
     invalidated.push(tags.statements);
+    // The results that 0.10.0 has stored for `getOrSet` have only the second tag.
     if (resultsVersionOf(definitions) !== resultsVersionOf(cursor.definitions ?? ""))
-      invalidated.push(tags.definitions);
+      invalidated.push(tags.definitions, tags.everything);
     return { invalidated, isCatalogChanged: true, next };
   }
   return { invalidated, columns, isCatalogChanged: altered.length > 0, next: mustStore ? next : undefined };

@@ -111,6 +111,21 @@ test("attached processes see each other's writes through an upgrade, which chang
   ).toEqual([{ columns: ["price"] }]);
 });
 
+test("a result that the last release has stored follows a replaced function", async () => {
+  const shop = await empty();
+  const define = (rate: number) =>
+    shop.sql(`CREATE OR REPLACE FUNCTION rate() RETURNS int STABLE RETURN ${rate}`);
+  await define(1);
+  const [old, current] = [await start(shop, lastRelease), await start(shop, "current")];
+  const read = ({ child }: Instance, factory: string) =>
+    child.run(`await queries.sync();
+      return queries.getOrSet("rate", ${factory}, { ttl: "1h", reads: { products: true } })`);
+  const query = 'async () => (await pool.query("SELECT rate() FROM products")).rows[0].rate';
+  await expect.poll(() => read(old, query).then(() => read(current, "() => undefined"))).toBe(1);
+  await define(2);
+  expect(await read(current, query)).toBe(2);
+});
+
 /** A GET reads the price, and a POST raises it. The continual reads leave only a signal to make a write show at once. */
 const application = `${withPool}
   const raise = async () => (await pool.query("UPDATE products SET price = price + 1 WHERE id = 7 RETURNING price")).rows[0].price;

@@ -1,7 +1,11 @@
 /** The part of `pg` that `postgresTable` uses. */
 import { type EventEmitter, getEventListeners } from "node:events";
 import { raceTimeout, systemRuntime } from "../../base/runtime.ts";
-import { type PrepareValue, prepareValueOf, type QueryClass } from "../../query-cache/prepare-value.ts";
+import {
+  type PrepareValue,
+  prepareValueOf,
+  type QueryClass,
+} from "../../query-cache/attach/prepare-value.ts";
 
 /** A `pg.Pool`. */
 export interface TablePool {

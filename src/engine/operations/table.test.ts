@@ -122,7 +122,7 @@ const released: readonly (readonly [code: number, name: string, form: string, fi
   [139, "markSaved", "n", "tokenEpoch lsn expiry"],
   [140, "markFailed", "v", "message"],
   [141, "forgetSaved", "", ""],
-  [142, "addUnsaved", "n", "delta"],
+  [142, "addUnsaved", "nn", "delta sumMax?"],
   [143, "putRecord", "nnnv", "recordFlags expiresAtMs shiftMs record"],
   [144, "countAllowed", "n", "expiry calls windowId windowMs startAgeMs cost limit agesMs[]"],
   [254, "stage", "fnv", "flags offset page"],
