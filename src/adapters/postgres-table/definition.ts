@@ -23,7 +23,7 @@ export interface Column {
   readonly isGenerated: boolean;
   /** NOT NULL. */
   readonly isRequired: boolean;
-  /** The literal of a constant default, or null without a default. Undefined if the database computes the value. */
+  /** The text of a constant default, or null without a default. Undefined if the database computes the value. */
   readonly initial: string | null | undefined;
   /** These two are false for a generated column, and if the role lacks the privilege or a policy. */
   readonly mayInsert: boolean;
@@ -60,15 +60,24 @@ const tableSql = `SELECT format('%I.%I', nspname, relname) AS sql, pg_is_in_reco
       WHERE conrelid = c.oid AND contype = 'p' AND attgenerated = '' AND collisdeterministic IS NOT FALSE) AS key
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE c.oid = coalesce(to_regclass($1), to_regclass($2))`;
+/** Whether the parse tree of a default has only immutable functions. */
+const isImmutableSql = `tree !~ 'SQLVALUEFUNCTION|COERCEVIAIO' AND NOT EXISTS (
+  SELECT FROM regexp_matches(tree, 'funcid ([0-9]+)', 'g') m JOIN pg_proc p ON p.oid = m[1]::oid WHERE provolatile <> 'i')`;
+/** A default whose sequence the role may not use is as good as none. */
+const lacksSequenceSql = `EXISTS (SELECT FROM pg_depend JOIN pg_class s ON s.oid = refobjid
+  WHERE classid = 'pg_attrdef'::regclass AND objid = d.oid
+    AND CASE relkind WHEN 'S' THEN NOT has_sequence_privilege(s.oid, 'USAGE, UPDATE') END)`;
 const columnsSql = `SELECT quote_ident(name) AS sql, format_type(f.oid, -1) AS type,
     format_type(atttypid, atttypmod) AS declared_type, attgenerated <> '' OR attidentity = 'a' AS is_generated,
     attnotnull OR typnotnull AS is_required,
-    CASE WHEN attgenerated = '' AND attidentity = '' THEN coalesce(pg_get_expr(adbin, adrelid), typdefault, 'NULL') END AS initial,
+    CASE WHEN attgenerated <> '' OR attidentity <> '' THEN NULL WHEN tree IS NULL OR ${lacksSequenceSql} THEN 'NULL'
+      WHEN ${isImmutableSql} THEN coalesce(pg_get_expr(adbin, adrelid), pg_get_expr(typdefaultbin, 0)) END AS constant,
     has_column_privilege(attrelid, attnum, 'INSERT') AS may_insert, has_column_privilege(attrelid, attnum, 'UPDATE') AS may_update,
     (SELECT json_agg(enumlabel) FROM pg_enum WHERE enumtypid IN (f.oid, typelem)) AS labels
   FROM unnest($2::text[], $3::oid[]) WITH ORDINALITY f(name, oid, place)
   LEFT JOIN pg_attribute ON attrelid = $1::regclass AND attname = name
-  LEFT JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum ORDER BY place`;
+  LEFT JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef d ON adrelid = attrelid AND adnum = attnum,
+  coalesce(adbin::text, typdefaultbin::text) tree ORDER BY place`;
 
 /** Throws OPTION_INVALID for an unsuitable table. */
 export async function readDefinition(
@@ -108,33 +117,31 @@ export async function readDatabase({ query }: Connection): Promise<string> {
 async function readColumns({ query }: Connection, table: TextRow): Promise<Column[]> {
   const { fields } = await query(`SELECT * FROM ${table.sql} LIMIT 0`);
   const values = [table.sql, fields.map(({ name }) => name), fields.map(({ dataTypeID }) => dataTypeID)];
-  return (await query(columnsSql, values)).rows.map((row, i) => {
+  const { rows } = await query(columnsSql, values);
+  const constants = rows.flatMap(({ constant, declared_type: type }, i) =>
+    constant === null ? [] : [`(${constant})${constant === "NULL" ? "" : `::${type}`} AS c${i}`],
+  );
+  // A default that its column refuses fails only the inserts that need it.
+  const [initials] = (await query(`SELECT ${constants}`).catch(() => undefined))?.rows ?? [];
+  return rows.map((row, i) => {
     const { name, dataTypeID: oid, dataTypeModifier: modifier } = fields[i]!;
     const isGenerated = row.is_generated === "t" && name !== table.key;
     const may = (right: string): boolean => !isGenerated && row[right] === "t" && table[right] === "t";
     return {
-      ...{
-        name,
-        sql: row.sql!,
-        oid,
-        type: row.type!,
-        declaredType: row.declared_type!,
-        modifier,
-        isGenerated,
-      },
+      name,
+      sql: row.sql!,
+      oid,
+      type: row.type!,
+      declaredType: row.declared_type!,
+      modifier,
       labels: JSON.parse(row.labels ?? "[]"),
+      isGenerated,
       isRequired: row.is_required === "t",
-      initial: literalOf(row.initial ?? ""),
+      initial: initials?.[`c${i}`],
       mayInsert: may("may_insert"),
       mayUpdate: may("may_update"),
     };
   });
-}
-
-function literalOf(expression: string): string | null | undefined {
-  if (/^NULL(?:::|$)/.test(expression)) return null;
-  const [, bare, quoted] = /^(?:([\d.]+|true|false)|'((?:[^'\\]|'')*)'::[\w ."[\]]+)$/.exec(expression) ?? [];
-  return bare ?? quoted?.replaceAll("''", "'");
 }
 
 export function refuseTable(name: string, why: string): never {

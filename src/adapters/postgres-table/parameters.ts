@@ -76,7 +76,7 @@ const outputs: Readonly<Record<string, Output>> = {
   boolean: (text) => (text === "true" || text === "false" ? text[0] : undefined),
   bytea: ifMatches(/^\\x(?:[\da-f]{2})*$/),
   numeric: numericOf,
-  real: (text) => (text.length <= 6 && `${Number(text)}` === text ? text : undefined),
+  real: (text) => (/^-?[\d.]{1,6}$/.test(text) && `${Number(text)}` === text ? text : undefined),
   "double precision": (text) => (`${Number(text)}` === text ? text : undefined),
   json: (text) => jsonOf(text),
   jsonb: (text) => jsonOf(text, /\\u(?:0000|d[89a-f])/i.test(text) ? refuseUnstorable : undefined),

@@ -136,8 +136,8 @@ class PostgresTable implements Table<unknown> {
     return setOf(this, key, value);
   }
 
-  updated(key: string, value: unknown, before: unknown, readsRow: boolean): Merged<unknown> {
-    return updated(this, key, value, before, readsRow);
+  updated(key: string, value: unknown, before: unknown): Merged<unknown> {
+    return updated(this, key, value, before);
   }
 
   readValue(merged: unknown): unknown {

@@ -1,5 +1,7 @@
 /** The statements on the application's table, whose alias is `t`. */
 
+import { isDeepStrictEqual } from "node:util";
+import { RingcacheError } from "../../base/errors.ts";
 import type { UnsavedChange } from "../../library/backed/options.ts";
 import { Origin } from "../../storage/extension.ts";
 import { readsAs, refuseColumn, textIn } from "./cells.ts";
@@ -57,7 +59,8 @@ export async function commitChanges(
   const writes = changes
     .filter(({ key, version }) => BigInt(version) > before.get(key)!)
     .map((change) => writeOf(definition, change, before.get(change.key)!));
-  const groups = groupsOf(definition, writes, textsIn(definition, current));
+  const rows = textsIn(definition, current);
+  const groups = groupsOf(definition, writes, rows);
   // A locked row must not hold up the others, and finding it in a batch takes several attempts.
   await query(`SET LOCAL lock_timeout = '${changes.length > 1 ? 100 : 500}ms'`);
   const saved = new Map<string, TextRow>();
@@ -77,8 +80,12 @@ export async function commitChanges(
   await deleteRows(writes.filter(({ stored }) => stored === undefined));
   const others = writes.filter(({ key }) => !saved.has(key));
   if (others.length > 0) collect(await selectRows(connection, definition, keysOf(others)));
-  if (!others.every(({ key, stored }) => reflects(definition, saved.get(key), stored, stored?.changed ?? [])))
-    throw new Error("a trigger or a policy has skipped the row");
+  const isApplied = ({ key, stored }: Write): boolean =>
+    reflects(definition, saved.get(key), stored, stored?.changed ?? []) ||
+    // A trigger has marked the row as deleted instead.
+    (stored === undefined && !isDeepStrictEqual(saved.get(key), rows.get(key)));
+  if (!others.every(isApplied))
+    throw new RingcacheError("FORBIDDEN", "a trigger or a policy has skipped the row");
   await pruneVersions(connection);
   await query("COMMIT");
   return new Set(keysOf(writes.filter(({ key, stored }) => isCurrent(definition, saved.get(key), stored))));
@@ -148,7 +155,10 @@ function groupsOf(
     const inserts = texts === undefined;
     if (stored === undefined || (inserts && isCleared(definition, stored))) continue;
     if (expectsRow === inserts)
-      throw new Error(`another program has ${inserts ? "deleted" : "inserted"} the row since it was loaded`);
+      throw new RingcacheError(
+        "VERSION_CHANGED",
+        `another program has ${inserts ? "deleted" : "inserted"} the row since it was loaded`,
+      );
     const given = writable.filter(({ name }) => stored.cellOf(name) !== undefined);
     // An unknown column has been dropped, unless the row lacks one that may be its new name.
     const unknown = stored.changed.find((name) => !definition.columns.has(name));

@@ -5,7 +5,7 @@ import type { Merged, TableSet } from "../../library/backed/options.ts";
 import { reasonOf } from "../../library/backed/saving.ts";
 import { type Cell, type Given, givenOf, holds, parsed, refuse, refuseColumn, textIn } from "./cells.ts";
 import { type Column, type Definition, keyOf } from "./definition.ts";
-import { isJson, outputOf } from "./parameters.ts";
+import { isJson } from "./parameters.ts";
 import { type TablePool, withConnection } from "./pool.ts";
 import { bases, isUnchanged, type Row, Stored } from "./rows.ts";
 
@@ -68,34 +68,36 @@ function wholeOf(definition: Definition, key: string, givens: Givens): Stored | 
   }
 }
 
-/** Writes the columns that differ from `before`. `readsRow` says whether the callback takes the row. Throws FIELD_INVALID. */
-export function updated(
-  table: Target,
-  key: string,
-  value: unknown,
-  before: unknown,
-  readsRow: boolean,
-): Merged<unknown> {
+/**
+ * A result that has the key is the whole row, and its columns that differ from `before` are written. Any other result is a patch,
+ * and all its columns are. Throws FIELD_INVALID.
+ */
+export function updated(table: Target, key: string, value: unknown, before: unknown): Merged<unknown> {
   const { definition } = table;
   const row = rowOf(definition, value);
-  const base = definition.value ? undefined : bases.get(before as object);
+  const base = definition.value ? jsonStringOf(definition, before) : bases.get(before as object);
+  const isWhole = row === before || Object.hasOwn(row, definition.key.name);
   const givens = new Map<string, Given>();
   const unchanged = new Map<string, unknown>();
   for (const name of Object.keys(row)) {
-    const cell = base?.cellOf(name);
-    if (cell !== undefined && isUnchanged(definition, name, cell, row[name])) unchanged.set(name, row[name]);
-    else if (row[name] !== undefined) givens.set(name, givenOf(definition, name, row[name]));
+    const [cell, own] = [base?.cellOf(name), row[name]];
+    if (cell !== undefined && isUnchanged(definition, name, cell, own)) {
+      unchanged.set(name, own);
+      if (!isWhole && definition.columns.has(name)) givens.set(name, { value: own, text: undefined, cell });
+    } else if (own !== undefined) givens.set(name, givenOf(definition, name, own));
   }
-  const lacking = Object.keys(base?.cells ?? {}).filter(
-    (name) => name !== definition.key.name && (!Object.hasOwn(row, name) || row[name] === undefined),
-  );
-  // A copy of the row has had these columns removed. Any other result lists only the columns to change.
-  const isCopy =
-    row === before ||
-    Object.hasOwn(row, definition.key.name) ||
-    (readsRow && unchanged.size > lacking.length);
-  refuseRemoval(definition, base, isCopy ? lacking : lacking.filter((name) => Object.hasOwn(row, name)));
-  return completed(table, draftOf(definition, key, givens, base), unchanged);
+  const isRemoved = (name: string): boolean => (Object.hasOwn(row, name) ? row[name] === undefined : isWhole);
+  const others = Object.keys(base?.cells ?? {}).filter((name) => name !== definition.key.name);
+  refuseRemoval(definition, base, others.filter(isRemoved));
+  return completed(table, draftOf(definition, key, givens, base, [...unchanged.keys()]), unchanged);
+}
+
+/** A column's value that was a JSON string. If it is written back, it must not be taken for JSON text. */
+function jsonStringOf(definition: Definition, before: unknown): Stored | undefined {
+  const column = definition.value!;
+  if (typeof before !== "string" || !isJson(column.type)) return undefined;
+  const [cell] = parsed(definition, column, JSON.stringify(before));
+  return cell === before ? new Stored({ [column.name]: cell }, []) : undefined;
 }
 
 function rowOf({ value: column }: Definition, value: unknown): Row {
@@ -171,9 +173,7 @@ function requireKey(definition: Definition, key: string, { cell, text }: Given):
 function initialCellsOf(definition: Definition, key: string): Map<string, Cell> {
   const cells = new Map<string, Cell>();
   for (const [name, column] of definition.columns) {
-    const given = column === definition.key ? key : column.initial;
-    const isKnown = typeof given !== "string" || column === definition.key || given === "{}";
-    const text = isKnown ? given : outputOf(column, given);
+    const text = column === definition.key ? key : column.initial;
     if (text !== undefined) cells.set(name, parsed(definition, column, text)[0]);
   }
   return cells;
@@ -195,7 +195,10 @@ function completed(
     if (column.type === "interval" && text.startsWith("{"))
       refuseWrite(definition, column, 'an interval must be text, such as "1 day"');
   }
-  const sql = `SELECT * FROM json_to_record($1) c (${columns.map((one) => `${one.sql} ${one.declaredType}`)})`;
+  // A parameter is read as a plain interval, and only then cut to the fields that its column declares.
+  const inputs = columns.map((one) => `${one.sql} ${one.type === "interval" ? one.type : one.declaredType}`);
+  const outputs = columns.map((one) => `c.${one.sql}::${one.declaredType}`);
+  const sql = `SELECT ${outputs} FROM json_to_record($1) c (${inputs})`;
   const texts = JSON.stringify(
     Object.fromEntries(unchecked.entries().map(([{ name }, text]) => [name, text])),
   );

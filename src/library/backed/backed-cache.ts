@@ -24,7 +24,7 @@ import { BackedScope } from "./backed-scope.ts";
 import { clear, discardsWith, type ForgetOptions, forget } from "./dropping.ts";
 import { absent, Loader } from "./loader.ts";
 import { type BackedCacheOptions, type BackedKey, backedRulesOf, fullNameOf, refuseSave } from "./options.ts";
-import { TableWrites } from "./table-writes.ts";
+import { copyOf, TableWrites } from "./table-writes.ts";
 import { Writer } from "./writer.ts";
 
 /** Names the `Cache` method that returns a {@link BackedCache}. Shared by all copies of this package. */
@@ -134,12 +134,14 @@ export class BackedCache<V = unknown> {
    */
   async set(key: BackedKey, value: V, call?: CallOptions): Promise<void> {
     checkCall(call, "set");
-    await this.#writeBeforeClose(key, call, (name, writer) => {
-      if (this.#tableWrites !== undefined) return this.#tableWrites.set(name, value, call);
+    let kept = value;
+    const write = (name: string, writer: Writer<V>): Promise<void> => {
+      if (this.#tableWrites !== undefined) return this.#tableWrites.set(name, kept, call);
       const encoded = this.#scope.codec.encode(value);
       const store = (rest?: Limits): Promise<void> => writer.replace(name, encoded, rest);
       return this.#scope.inOrder("write", name, call, store, encoded.bytes.length);
-    });
+    };
+    await this.#writeBeforeClose(key, call, write, () => (kept = copyOf(kept)));
   }
 
   /** Deletes the value. `save` gets a change that has no `value`. */
@@ -283,21 +285,23 @@ export class BackedCache<V = unknown> {
     key: BackedKey,
     call: CallOptions | undefined,
     write: (name: string, writer: Writer<V>) => Promise<void>,
+    onWait?: () => void,
   ): Promise<void> {
     const { writes } = this.#scope.host.unsaved;
     writes.count++;
     try {
-      await this.#write(key, call, write);
+      await this.#write(key, call, write, onWait);
     } finally {
       writes.ended();
     }
   }
 
-  /** Starts `write` synchronously if possible, so that calls take effect in the order in which they were made. */
+  /** Starts `write` synchronously if possible, so that calls take effect in the order in which they were made. Otherwise calls `onWait`. */
   #write<T>(
     key: BackedKey,
     call: CallOptions | undefined,
     write: (name: string, writer: Writer<V>) => Promise<T>,
+    onWait?: () => void,
   ): Promise<T> {
     const scope = this.#scope;
     const writer = this.#writer ?? refuseSave();
@@ -308,11 +312,15 @@ export class BackedCache<V = unknown> {
       try {
         return attempt();
       } catch (error) {
+        onWait?.();
         // Later writes wait for the same refresh, and so keep their order.
         return scope.refreshed(error, call).then(attempt);
       }
     };
-    return this.#prepare("write", call)?.then(start) ?? start();
+    const preparing = this.#prepare("write", call);
+    if (preparing === undefined) return start();
+    onWait?.();
+    return preparing.then(start);
   }
 
   #update(name: string, next: Next<V>, limits: Limits | undefined): Promise<V | undefined> {

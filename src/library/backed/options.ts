@@ -75,8 +75,8 @@ export interface Table<V> {
   asSaved(bytes: Buffer): Buffer;
   /** This and the next two throw FIELD_INVALID for a write that the table would never take. */
   setOf(key: string, value: V): TableSet<V>;
-  /** For the result of an update's callback. `readsRow` says whether the callback has a parameter. */
-  updated(key: string, value: V, before: V | undefined, readsRow: boolean): Merged<V>;
+  /** For the result of an update's callback. */
+  updated(key: string, value: V, before: V | undefined): Merged<V>;
   requireDelete(): void;
   /** What a read of a {@link Merged} result returns. */
   readValue(merged: V): V | undefined;

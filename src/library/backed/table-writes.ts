@@ -4,6 +4,7 @@
  */
 import { types } from "node:util";
 import { keptAlive } from "../../base/runtime.ts";
+import { isPlainObject } from "../../config/options.ts";
 import type { CallOptions } from "../options/calls.ts";
 import type { Limits } from "../requests/send.ts";
 import type { Next } from "../updates/update-call.ts";
@@ -18,6 +19,17 @@ import type { Writer } from "./writer.ts";
 const otherColumns: unique symbol = Symbol("otherColumns");
 
 type Merge<V> = (value: V, before: V | undefined) => Merged<V>;
+
+/** Copies the data of a value whose write has to wait, so that the caller may reuse it. Instances of other classes are shared. */
+export function copyOf<V>(value: V, enclosing: readonly unknown[] = []): V {
+  if (typeof value !== "object" || value === null || enclosing.includes(value)) return value;
+  if (types.isDate(value)) return structuredClone(value);
+  if (types.isUint8Array(value)) return Buffer.from(value) as V;
+  const path = [...enclosing, value];
+  if (Array.isArray(value)) return value.map((one) => copyOf(one, path)) as V;
+  if (!isPlainObject(value)) return value;
+  return Object.fromEntries(Object.entries(value).map(([name, one]) => [name, copyOf(one, path)])) as V;
+}
 
 export class TableWrites<V> {
   readonly #scope: BackedScope<V>;
@@ -77,7 +89,7 @@ export class TableWrites<V> {
 
   async update(name: string, next: Next<V>, limits: Limits | undefined): Promise<V | undefined> {
     const table = this.#table;
-    const merge: Merge<V> = (value, before) => table.updated(name, value, before, next.length > 0);
+    const merge: Merge<V> = (value, before) => table.updated(name, value, before);
     const merged = await this.#update(this.#updates, name, next, merge, limits);
     return merged && table.readValue(merged);
   }

@@ -212,7 +212,8 @@ describe("rows that another program inserts or deletes", () => {
   test("a new row has its key and its constant defaults before it is saved", async () => {
     const table =
       await create(`id int PRIMARY KEY, credit bigint NOT NULL DEFAULT 100, note text, mood mood DEFAULT 'sad',
-      tags text[] DEFAULT '{}', doc jsonb DEFAULT '[1]', name text DEFAULT 'it''s', low int DEFAULT -1, ok boolean DEFAULT true`);
+      tags text[] DEFAULT '{}', doc jsonb DEFAULT '[1]', name text DEFAULT 'it''s', low int DEFAULT -1, ok boolean DEFAULT true,
+      roles text[] DEFAULT ARRAY['user'], ids int[] DEFAULT '{1,2}', span interval DEFAULT '1 day', sum int DEFAULT 1 + 2, price numeric(5, 2) DEFAULT 1.555`);
     const rows = open(table);
     await rows.set(1, {});
     const unsaved = await rows.update(1, addFive);
@@ -226,7 +227,6 @@ test.each<[string, (row: Row) => Row]>([
   ["delete", (row) => (delete row.token ? row : row)],
   ["delete on a clone", (row) => ((clone) => (delete clone.token ? clone : clone))(structuredClone(row))],
   ["a rest pattern", ({ token, ...rest }) => rest],
-  ["a rest pattern without the key", ({ id, token, ...rest }) => rest],
   ["undefined", (row) => ({ ...row, token: undefined })],
   ["undefined alone", () => ({ token: undefined })],
 ])("an update that removes a column by %s is refused, unless the column is NULL", async (_, remove) => {
@@ -245,6 +245,47 @@ test.each<[string, (row: Row) => Row]>([
   }
   await rows.flush();
   expect(await all(table)).toEqual([1, 2].map((id) => ({ id, name: "a", email: "b", token: null })));
+});
+
+test("a patch writes all its columns, however many of them equal the cached ones", async () => {
+  const table = await create(
+    "id int PRIMARY KEY, a text, b text, n int, created text",
+    "1, 'a', 'b', 0, 'then'",
+  );
+  const rows = open(table);
+  await rows.get(1);
+  await pool.query(`UPDATE ${table} SET a = 'other'`);
+  await rows.update(1, (row) => ({ a: "a", b: "b", n: Number(row!.n) + 1 }));
+  await rows.flush();
+  expect(await all(table)).toEqual([{ id: 1, a: "a", b: "b", n: 1, created: "then" }]);
+});
+
+test("a trigger may mark a row instead of deleting it", async () => {
+  const table = await accounts("1, 0");
+  await pool.query(`CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql
+    AS 'BEGIN UPDATE ${table} SET note = ''deleted'' WHERE id = old.id; RETURN NULL; END';
+    CREATE TRIGGER mark BEFORE DELETE ON ${table} FOR EACH ROW EXECUTE FUNCTION mark()`);
+  const rows = open(table);
+  await rows.delete(1);
+  await rows.flush();
+  expect(await rows.get(1)).toEqual({ id: 1, credit: 0, note: "deleted" });
+});
+
+test("a set that waits for the table's definition takes its value at the call", async () => {
+  const table = await create("id int PRIMARY KEY, doc jsonb");
+  const rows = open(table);
+  const setAll = (row: Row, ids: number[]) =>
+    Promise.all(
+      ids.map((id) => {
+        (row.doc as number[])[0] = id;
+        return rows.set(id, row);
+      }),
+    );
+  await setAll({ doc: [] }, [1, 2]);
+  await pool.query(`ALTER TABLE ${table} ADD extra int`);
+  await setAll({ doc: [], extra: 0 }, [3, 4]);
+  await rows.flush();
+  expect((await all(table)).map(({ doc }) => doc)).toEqual([[1], [2], [3], [4]]);
 });
 
 describe("another database", () => {
@@ -300,6 +341,20 @@ describe("another database", () => {
       expect(await other.sql("SELECT n FROM credits", name)).toEqual([{ n: 9_000 }, { n: 9_000 }]);
     },
   );
+
+  test("clearing the root cache lets a backed cache move to another table", async () => {
+    const [first, second] = [await accounts("1, 1"), await accounts("1, 2")];
+    const reader = (table: string) =>
+      backedCache(cache, "credits", {
+        ...postgresTable(pool, table, { column: "credit" }),
+        save: undefined as never,
+      });
+    expect(await reader(first).get(1)).toBe(1);
+    const moved = reader(second);
+    await expect(moved.get(1)).rejects.toMatchObject(failure("OPTION_INVALID"));
+    await cache.clear({ all: true });
+    expect(await moved.get(1)).toBe(2);
+  });
 
   test("a promoted standby is the same database", async () => {
     const primary = await startOther();
@@ -373,6 +428,14 @@ describe("values", () => {
     await rows.update(1, (row) => ({ ...row, day: row!.day.add({ days: 1 }) }));
     await rows.flush();
     expect(JSON.stringify(await rows.get(1))).toBe('{"id":1,"day":"2024-01-02","due":"2024-01-09"}');
+  });
+
+  test.each(['"123"', '"dark"'])("a column's JSON string %s survives being written back", async (text) => {
+    const table = await create("id int PRIMARY KEY, doc jsonb", `1, '${text}'`);
+    const docs = open<unknown>(table, { column: "doc" });
+    expect(await docs.update(1, (doc) => doc)).toBe(JSON.parse(text));
+    await docs.flush();
+    expect(await textsOf(table)).toEqual({ id: "1", doc: text });
   });
 
   test("common values are written without the database, and stay cached after their save", async () => {
@@ -473,6 +536,13 @@ describe("roles", () => {
     await rows.update(1, addFive);
     await rows.flush();
     expect(await all(table)).toEqual([{ id: 1, credit: 5, note: "new" }]);
+  });
+
+  test("a role that may not use a column's sequence is refused a row that needs it", async () => {
+    const table = await create("id int PRIMARY KEY, place serial");
+    const rows = open(table, {}, as(await roleWith((role) => `GRANT ALL ON ${table} TO ${role}`)));
+    await expect(rows.set(1, {})).rejects.toMatchObject(failure("FIELD_INVALID", '"place"'));
+    await open(table).set(1, {});
   });
 
   test("a role that only reads is refused an increment of a cached counter", async () => {
