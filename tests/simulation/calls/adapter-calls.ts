@@ -197,7 +197,8 @@ export interface Database {
 export const tablesSql = `
   CREATE TABLE products (id text PRIMARY KEY, text text);
   CREATE TABLE notes (id text PRIMARY KEY, text text);
-  INSERT INTO products SELECT 'k' || i, 'value of k' || i FROM generate_series(0, 99) i`;
+  INSERT INTO products SELECT 'k' || i, 'value of k' || i FROM generate_series(0, 99) i;
+  INSERT INTO notes SELECT id FROM products`;
 
 /** Only real processes make these calls. They need the tables of {@link tablesSql}, and `first` and `last` run once. */
 export function databaseCallsOf(
