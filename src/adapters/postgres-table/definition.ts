@@ -2,7 +2,7 @@
 import { crc32 } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
 import { described } from "../../config/options.ts";
-import type { PrepareValue } from "../../query-cache/attach/prepare-value.ts";
+import type { PrepareValue } from "../../query-cache/analysis/prepare-value.ts";
 import { spellings } from "./keys.ts";
 import type { Connection, TextResult, TextRow } from "./pool.ts";
 

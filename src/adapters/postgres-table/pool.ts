@@ -5,7 +5,7 @@ import {
   type PrepareValue,
   prepareValueOf,
   type QueryClass,
-} from "../../query-cache/attach/prepare-value.ts";
+} from "../../query-cache/analysis/prepare-value.ts";
 
 /** A `pg.Pool`. */
 export interface TablePool {

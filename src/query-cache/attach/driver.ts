@@ -4,8 +4,8 @@ import { createRequire } from "node:module";
 import { described } from "../../config/options.ts";
 import { ownClients } from "../../coordination/postgres/client.ts";
 import type { Parameter } from "../analysis/operands.ts";
+import { type PrepareValue, prepareValueOf, type QueryClass } from "../analysis/prepare-value.ts";
 import { invalid } from "../tables.ts";
-import { type PrepareValue, prepareValueOf, type QueryClass } from "./prepare-value.ts";
 
 /** Sends the messages of PostgreSQL's protocol, and emits each one that it receives. */
 export interface PgConnection extends EventEmitter {
