@@ -275,7 +275,7 @@ export class BackedCache<V = unknown> {
   /** For the calls that may work without the database. */
   #refuseOtherSource(call: CallOptions | undefined): Promise<unknown> | undefined {
     const scope = this.#scope;
-    return this.#prepare("read", { timeout: scope.timeoutMsOf(call) / 1_000 })?.catch((error) => {
+    return this.#prepare("read", { ...call, timeout: scope.timeoutMsOf(call) / 1_000 })?.catch((error) => {
       if (scope.sourceCheck!.isRefused) throw error;
     });
   }

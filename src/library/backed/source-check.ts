@@ -15,6 +15,8 @@ import type { Table } from "./options.ts";
 
 /** The cluster may lose the record, so a process that is in use repeats the check this often. */
 const repeatMs = 5_000;
+/** Creating the record takes two attempts, and more only if its writer dies or a clear intervenes. */
+const attemptsMax = 32;
 
 export class SourceCheck {
   /** Whether the last check has found another source. */
@@ -73,7 +75,7 @@ export class SourceCheck {
   async #recorded(): Promise<string> {
     const scope = this.#scope;
     const { handle, runtime } = scope.host;
-    for (;;) {
+    for (let attempts = 0; attempts < attemptsMax; attempts++) {
       const call = Math.floor(runtime.random() * 2 ** 40);
       const waitMs = handle.requestDeadlineMs / 4;
       const load = loadOf(this.#key, { call, lifeMs: 1_000, waitMs, eager: 0, waitsForLoad: true });
@@ -83,6 +85,10 @@ export class SourceCheck {
       const put = { flags: Flag.pinned, token, tags: [unrestorableTagBytes] };
       await scope.executeUnchecked(putOf(this.#key, Buffer.from(this.#table.source), put), ignored);
     }
+    throw new RingcacheError(
+      "DEADLINE_EXCEEDED",
+      `the database of "${scope.namespace}" could not be recorded`,
+    );
   }
 }
 
